@@ -121,6 +121,7 @@ PlaceStatus Bucket::SendParts(int file, uint64_t bytes, size_t part_bytes, const
   std::string list = "<CompleteMultipartUpload>", part;
   int number = 1;
   for (uint64_t at = 0; at < bytes; at += part_bytes, ++number) {
+    ReportProgress("uploading", at, bytes);
     const std::string error = ReadAt(file, at, std::min<uint64_t>(part_bytes, bytes - at), &part);
     if (!error.empty()) {
       return {PlaceStatus::Code::kFailed,
@@ -132,6 +133,7 @@ PlaceStatus Bucket::SendParts(int file, uint64_t bytes, size_t part_bytes, const
     list += "<Part><PartNumber>" + std::to_string(number) + "</PartNumber><ETag>" +
             s3::EscapeXml(reply.http.etag) + "</ETag></Part>";
   }
+  ReportProgress("uploading", bytes, bytes);
   list += "</CompleteMultipartUpload>";
   const s3::Request complete = {.method = "POST",
                                 .key = key,
@@ -147,6 +149,12 @@ PlaceStatus Bucket::SendParts(int file, uint64_t bytes, size_t part_bytes, const
     if (!(reply.IsSuccess() ? backoff.Wait() : client_.PrepareRetry(reply, &backoff)))
       return client_.DescribeFailure(reply);
   }
+}
+
+// Small objects, such as the many segments of a chain, would only hide the progress of the work that reads them.
+void Bucket::ReportProgress(std::string_view phase, uint64_t done_bytes, uint64_t total_bytes) const {
+  const ProgressCallback& on_progress = client_.access().on_progress;
+  if (on_progress && std::max(done_bytes, total_bytes) > kPartBytesMin) on_progress(phase, done_bytes, total_bytes);
 }
 
 bool Bucket::HasSameEnd(int file, uint64_t bytes, const std::string& key) {
@@ -182,10 +190,15 @@ PlaceStatus Bucket::Get(const std::string& key, int file, const std::string& pat
   int write_errno = 0;
   s3::Request request;
   if (PlaceStatus status = PrepareRead(key, &request); !status.ok()) return status;
+  uint64_t body_bytes = 0;
+  uint64_t total_bytes = 0;
+  request.on_length = [&body_bytes](uint64_t bytes) { body_bytes = bytes; };
   request.on_body = [&](int status, std::string_view bytes) {
     // A store without support for ranges sends the whole object again.
     if (!std::exchange(has_body, true) && status != 206) offset = 0;
+    if (body_bytes != 0) total_bytes = offset + std::exchange(body_bytes, 0);
     write_errno = WriteAt(file, bytes, &offset);
+    ReportProgress("downloading", offset, total_bytes);
     return write_errno == 0;
   };
   for (s3::Backoff backoff = client_.StartBackoff();; has_body = false) {

@@ -57,6 +57,7 @@ class Bucket {
   PlaceStatus PutParts(int file, uint64_t bytes, size_t part_bytes, const std::string& key);
   PlaceStatus SendParts(int file, uint64_t bytes, size_t part_bytes, const std::string& key,
                         const std::string& upload);
+  void ReportProgress(std::string_view phase, uint64_t done_bytes, uint64_t total_bytes) const;
   bool HasSameEnd(int file, uint64_t bytes, const std::string& key);
   // Makes `request` a download of the object, in the version that the settings select.
   PlaceStatus PrepareRead(const std::string& key, s3::Request* request);

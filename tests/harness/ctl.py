@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs keywayctl."""
 
+import contextlib
+import os
+import pty
 import subprocess
 from typing import Any
 
@@ -38,6 +41,21 @@ def ctl(*arguments: object, code: int = 0, node: Any = None, **options: Any) -> 
 def ctl_at(node: Any, *arguments: object, **options: Any) -> str:
     """Calls ctl() for one member."""
     return ctl(*arguments, node=node, **options)
+
+
+def show_on_terminal(*arguments: object, **options: Any) -> str:
+    """Runs keywayctl, which must succeed, with its error output on a terminal. Returns that output."""
+    terminal, device = pty.openpty()
+    command = [*DIE_WITH_PARENT, *map(str, (paths.KEYWAYCTL, *arguments))]
+    shown = b""
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=device, **options) as process:
+        os.close(device)
+        with contextlib.suppress(OSError):  # Linux reports the end of a terminal's output as EIO.
+            while more := os.read(terminal, 65536):
+                shown += more
+    os.close(terminal)
+    assert process.returncode == 0, shown
+    return shown.decode()
 
 
 def make_connection_flags(nodes: Any) -> list[str]:

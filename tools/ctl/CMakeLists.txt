@@ -24,7 +24,8 @@ add_library(keyway_ctl STATIC
   migrate/verify.cc
   offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/member_files.cc
   offline/recover.cc offline/restore.cc offline/restore_report.cc offline/rewrite.cc offline/store.cc
-  output/fields.cc output/json.cc output/output.cc output/quoting.cc
+  offline/store_size.cc
+  output/fields.cc output/json.cc output/output.cc output/progress.cc output/quoting.cc
   plugin/demo.cc plugin/dist.cc plugin/elf_file.cc plugin/local_node.cc plugin/plugin.cc plugin/plugin_check.cc
   plugin/plugin_build.cc plugin/test_server.cc
   plugin/plugin_dev.cc plugin/plugin_new.cc plugin/plugin_try.cc
@@ -77,4 +78,4 @@ foreach(package libcli11-dev libtomlplusplus-dev nlohmann-json3-dev)
 endforeach()
 
 keyway_test(NAME ctl_test SOURCES ctl_test.cc cli/flag_values_test.cc client/retry_test.cc
-  migrate/migrate_test.cc LIBS keyway_ctl)
+  migrate/migrate_test.cc offline/store_size_test.cc output/progress_test.cc LIBS keyway_ctl)

@@ -32,8 +32,9 @@ struct LinkedBackup {
 
 bool HasBackupSuffix(std::string_view name) { return name.ends_with(".db") || name.ends_with(".inc"); }
 
-std::unique_ptr<BackupPlace> OpenBackupPlace(const std::string& where, const std::string& s3_endpoint) {
-  return BackupPlace::Of(where, ParseS3Url(where) ? S3AccessOf(s3_endpoint) : S3Access());
+std::unique_ptr<BackupPlace> OpenBackupPlace(const std::string& where, const std::string& s3_endpoint,
+                                             const ProgressCallback& on_progress = nullptr) {
+  return BackupPlace::Of(where, ParseS3Url(where) ? S3AccessOf(s3_endpoint, on_progress) : S3Access());
 }
 
 LinkedBackup DescribeListedBackup(const BackupPlace::File& listed) {
@@ -223,7 +224,7 @@ bool IsBackupFolder(const std::string& where, const std::string& s3_endpoint) {
 void BackupFolder::Open(const std::string& folder, const BackupOptions& folder_options) {
   where = folder;
   options = folder_options;
-  if (options.maybe_place == nullptr) own_place = OpenBackupPlace(where, options.s3_endpoint);
+  if (options.maybe_place == nullptr) own_place = OpenBackupPlace(where, options.s3_endpoint, options.on_progress);
   source.place = own_place ? own_place.get() : options.maybe_place;
 }
 
@@ -272,6 +273,7 @@ continuous::ReadResult BackupFolder::OpenFile(const std::string& name, BackupFil
     return {.code = Code::kUnavailable,
             .error = "cannot read " + name + ": " + status.error,
             .place_code = status.code};
+  file->ReportTo(options.on_progress);
   error = file->OpenDescriptor(descriptor, options.checksum, GetPath(name));
   if (error.empty()) return {};
   // The master key is looked for only after the checksum has proved the file intact.

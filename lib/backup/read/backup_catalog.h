@@ -24,6 +24,9 @@ struct BackupOptions {
   BackupFile::Checksum checksum = BackupFile::Checksum::kNeeded;
   std::string s3_endpoint;
   std::string download_directory;  // See TemporaryFile::Make().
+  ProgressCallback on_progress;    // It may be empty.
+  // Applies BackupFile::DeferChecksum() to a single named file. The caller must use BackupState::FinishChecksum().
+  bool defers_checksum = false;
   // Tests replace the folder and the clock with these.
   BackupPlace* maybe_place = nullptr;
   int64_t now_ms = 0;

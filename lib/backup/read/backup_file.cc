@@ -33,6 +33,8 @@ namespace {
 
 constexpr size_t kSectorBytes = 512;  // No database ends within one, so what does has a checksum behind it.
 constexpr size_t kRevisionBytes = 17;
+constexpr size_t kDeferredChecksumBytesMin = 32 << 20;  // The checksum of a smaller file takes no noticeable time.
+constexpr uint64_t kReportedBytesStep = 1 << 20;
 
 constexpr std::string_view kIncrementPrefix = "keyway increment ";
 constexpr std::pair<uint64_t, uint64_t> kEtcdStorageVersionMax = {3, 8};
@@ -99,7 +101,10 @@ bool VisitFields(std::string_view message,
   return VisitMessageFields(message, visit);
 }
 
+BackupFile::BackupFile() = default;
+
 BackupFile::~BackupFile() {
+  digest_.reset();  // Its thread reads the mapping.
   if (mapped_bytes_ != 0) ::munmap(const_cast<char*>(bytes_.data()), mapped_bytes_);
 }
 
@@ -133,13 +138,31 @@ std::string BackupFile::VerifyWhile(Checksum checksum, const std::function<std::
            "`keywayctl import`";
   }
   content_ = bytes_.substr(0, bytes_.size() - (has_checksum_ ? kBackupDigestBytes : 0));
-  const std::string_view expected = bytes_.substr(content_.size());
   if (!has_checksum_ && checksum == Checksum::kIfThere) return parse();  // An import needs no ID.
-  BackgroundDigest digest(content_);
+  if (checksum != Checksum::kIgnored) id_ = bytes_.substr(content_.size());
+  digest_ = std::make_unique<BackgroundDigest>(content_);
+  defers_checksum_ = defers_checksum_ && !id_.empty() && bytes_.size() >= kDeferredChecksumBytesMin;
   std::string error = parse();
-  id_ = digest.Take();
-  if (checksum == Checksum::kIgnored || id_ == expected) return error;
-  return path_ + " is damaged: its checksum does not match its contents";
+  if (error.empty() && defers_checksum_) return "";
+  std::string damage = FinishChecksum();
+  return damage.empty() ? error : damage;
+}
+
+std::string BackupFile::FinishChecksum() {
+  if (digest_ != nullptr) {
+    defers_checksum_ = false;
+    while (!digest_->WaitFor(std::chrono::milliseconds(100))) ReportVerified(bytes_.size());
+    const std::string computed = std::exchange(digest_, nullptr)->Take();
+    if (id_.empty()) id_ = computed;  // The checksum is ignored.
+    has_wrong_checksum_ = id_ != computed;
+  }
+  return has_wrong_checksum_ ? path_ + " is damaged: its checksum does not match its contents" : "";
+}
+
+// Reports the slower of the parser, which has read `bytes`, and the checksum.
+void BackupFile::ReportVerified(uint64_t bytes) const {
+  if (digest_ != nullptr && !defers_checksum_) bytes = std::min(bytes, digest_->hashed_bytes());
+  if (on_progress_) on_progress_("verifying", std::min<uint64_t>(bytes, bytes_.size()), bytes_.size());
 }
 
 // The plain text stays in memory, so that it never reaches a file. The ID remains that of the encrypted file.
@@ -155,6 +178,7 @@ std::string BackupFile::Decrypt() {
     return path_ + " needs " + std::to_string(mapped_bytes_ >> 20) +
            " MiB of memory to be decrypted: " + std::strerror(errno);
   }
+  if (on_progress_) on_progress_("decrypting", 0, 0);
   size_t size = 0;
   const std::string error = DecryptBackup(bytes_, *keys, static_cast<char*>(memory), &size);
   ::munmap(const_cast<char*>(bytes_.data()), mapped_bytes_);
@@ -174,6 +198,7 @@ std::string BackupFile::OpenDescriptor(int file, Checksum checksum, const std::s
   std::string error = Map(file);
   const bool is_encrypted = bytes_.starts_with(kEncryptedBackupPrefix);
   if (is_encrypted) {
+    defers_checksum_ = false;  // The decryption replaces the mapping.
     const uint64_t format = ParseVersionNumber(bytes_.substr(kEncryptedBackupPrefix.size()));
     error = CheckFormatNumber(path_, "encrypted backup", format, kEncryptedBackupFormat);
     if (error.empty()) error = VerifyWhile(checksum, [] { return std::string(); });
@@ -223,10 +248,13 @@ std::string BackupFile::CheckFormat() const {
 }
 
 std::string BackupFile::Summarize() {
+  uint64_t parsed_bytes = 0, reported_bytes = 0;
   std::string error;
   for (const std::string& bucket : database_.Buckets()) {
     std::string fault;
     const bool is_read = database_.Scan(bucket, &error, [&](std::string_view key, std::string_view value) {
+      parsed_bytes += bbolt::kElementBytes + key.size() + value.size();
+      if (parsed_bytes - reported_bytes >= kReportedBytesStep) ReportVerified(reported_bytes = parsed_bytes);
       if (bucket == "meta" && key == "storageVersion") summary_.version = value;
       if (bucket == "meta" && (key == "scheduledCompactRev" || key == "finishedCompactRev")) {
         const auto revision = static_cast<int64_t>(BigEndian(value));
@@ -245,6 +273,7 @@ std::string BackupFile::Summarize() {
     if (!is_read) return error;
     if (!fault.empty()) return fault;
   }
+  ReportVerified(bytes_.size());
   summary_.bytes = database_.bytes();
   return "";
 }

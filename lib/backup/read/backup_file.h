@@ -7,11 +7,13 @@
 
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 
+#include "backup/progress.h"
 #include "keyway/backup_proof.hpp"
 #include "keyway/bbolt/reader.hpp"
 
@@ -41,9 +43,11 @@ struct BackupRecord {
   std::string_view key, value;  // `value`: mvccpb.KeyValue, also of a tombstone.
 };
 
+class BackgroundDigest;
+
 class BackupFile {
  public:
-  BackupFile() = default;
+  BackupFile();
   ~BackupFile();
   BackupFile(const BackupFile&) = delete;
   BackupFile& operator=(const BackupFile&) = delete;
@@ -53,6 +57,14 @@ class BackupFile {
   // Makes Open() pass the records after the base to `visit`, which saves a pass over the file. They are verified only
   // when Open() succeeds.
   void VisitWhileOpening(std::function<void(const BackupRecord&)> visit) { on_record_ = std::move(visit); }
+  // `on_progress` follows Open() and FinishChecksum(). It may be empty.
+  void ReportTo(ProgressCallback on_progress) { on_progress_ = std::move(on_progress); }
+  const ProgressCallback& on_progress() const { return on_progress_; }
+  // Lets Open() succeed while the checksum of a large file is still being computed. The file is well-formed then, but
+  // nothing that is made from it may take effect before FinishChecksum() has succeeded.
+  void DeferChecksum() { defers_checksum_ = true; }
+  // Waits for the checksum. Returns an error text if it is wrong, also when it is called again.
+  std::string FinishChecksum();
   // Opens it and reads all of it. Returns an error text, which names the file; `name`: by another name than its path.
   std::string Open(const std::string& path, Checksum checksum, const std::string& name = "");
   // Does the same for an open file, and closes it.
@@ -89,6 +101,7 @@ class BackupFile {
   std::string Map(int file);
   std::string VerifyWhile(Checksum checksum, const std::function<std::string()>& parse);
   std::string Decrypt();
+  void ReportVerified(uint64_t bytes) const;
   std::string Parse();
   std::string CheckFormat() const;
   std::string Summarize();
@@ -103,6 +116,9 @@ class BackupFile {
   bbolt::Reader database_;
   BackupSummary summary_;
   std::function<void(const BackupRecord&)> on_record_;
+  ProgressCallback on_progress_;
+  std::unique_ptr<BackgroundDigest> digest_;  // It is set while the checksum is being computed.
+  bool defers_checksum_ = false, has_wrong_checksum_ = false;
 };
 
 void AddToFingerprint(const BackupRecord& record, Fingerprinter* fingerprinter);

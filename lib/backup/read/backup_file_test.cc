@@ -99,6 +99,27 @@ TEST_F(BackupFileTest, AWrongChecksumIsReportedBeforeTheDamageThatParsingFinds) 
   EXPECT_NE(BackupFile().Open(path, Checksum::kIgnored).find("not a bbolt database"), std::string::npos);
 }
 
+TEST_F(BackupFileTest, TheChecksumOfALargeFileCanBeDeferred) {
+  const std::string content = Database(2, 9) + std::string(32 << 20, '\0');
+  for (const bool is_intact : {true, false}) {
+    const std::string checksum = cipher::HashSha256(is_intact ? std::string_view(content) : "other");
+    const std::string path = Write("large", content + checksum, false);
+    BackupFile file;
+    uint64_t verified_bytes = 0;
+    file.ReportTo([&](std::string_view, uint64_t done, uint64_t) { verified_bytes = done; });
+    file.DeferChecksum();
+
+    ASSERT_EQ(file.Open(path, Checksum::kNeeded), "");
+
+    EXPECT_GT(verified_bytes, 0u);
+    EXPECT_EQ(file.id(), checksum);
+    EXPECT_EQ(file.FinishChecksum().empty(), is_intact);
+    EXPECT_EQ(file.FinishChecksum().empty(), is_intact);
+    EXPECT_EQ(BackupFile().Open(path, Checksum::kNeeded).empty(), is_intact);
+    ::unlink(path.c_str());
+  }
+}
+
 TEST_F(BackupFileTest, RefusesEveryChangedByte) {
   const std::string whole = Database(2, 40);
   for (size_t at = 0; at < whole.size(); at += 1021) {

@@ -111,13 +111,19 @@ continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed, Finger
   });
   continuous::ReadResult result;
   if (folder_->listing.empty()) {  // The user has named the file by its path.
+    if (options.defers_checksum && chain_->files.size() == 1 && chain_->segments.segments.empty())
+      file->DeferChecksum();
+    file->ReportTo(options.on_progress);
     result.error = OpenBackup(listed->name, options.checksum, options.s3_endpoint, options.download_directory,
                               file.get());
   } else {
     result = folder_->OpenFile(listed->name, file.get());
   }
   if (result.ok()) result.error = CheckFile(*file, *listed, fingerprinter);
-  if (!result.ok()) return result;
+  if (!result.ok()) {
+    if (std::string damage = file->FinishChecksum(); !damage.empty()) result.error = std::move(damage);
+    return result;
+  }
   files_.push_back(std::move(file));
   if (listed->member != 0 && !ListMemberIds().contains(listed->member))
     return {.error = last_file().path() + " is a foreign file: it lacks the member that its name states"};
@@ -180,7 +186,19 @@ bool BackupState::EndStep(const continuous::ResumePoint& /*point*/) {
     if (end_.revision == step_.revision || step_.number == 0) compact_revision_ = step_.compact_revision;
   }
   point_ = end_;
+  if (step_.number != 0) ReportReplayedSegments();
   return !IsDone();
+}
+
+void BackupState::ReportReplayedSegments() {
+  const std::vector<continuous::SegmentName>& segments = chain_->segments.segments;
+  if (!folder_->options.on_progress) return;
+  if (segment_bytes_ == 0) {
+    for (const continuous::SegmentName& segment : segments) segment_bytes_ += segment.bytes;
+  }
+  for (; replayed_count_ < segments.size() && segments[replayed_count_].last_step <= step_.number; ++replayed_count_)
+    replayed_bytes_ += segments[replayed_count_].bytes;
+  folder_->options.on_progress("replaying", replayed_bytes_, segment_bytes_);
 }
 
 // Keys have exact times, but all other state is known only at the end of each step. The users and rules stay as they were

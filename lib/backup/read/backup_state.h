@@ -28,6 +28,8 @@ class BackupState final : private continuous::StepVisitor {
   // fault, the chain is shortened to its restorable part, and found_fault() is true. After any error, the state
   // may hold a part of that file and must not be used.
   absl::Status Open(BackupFolder* folder, BackupChain* chain, const ChainCut& cut);
+  // See BackupOptions::defers_checksum. Returns an error text if the file is damaged.
+  std::string FinishChecksum() { return files_.empty() ? "" : files_.back()->FinishChecksum(); }
   [[nodiscard]] bool found_fault() const { return found_fault_; }
 
   [[nodiscard]] const BackupFile& last_file() const { return *files_.back(); }
@@ -62,6 +64,7 @@ class BackupState final : private continuous::StepVisitor {
   bool AddRecord(const kw_snapshot_record& record) override;
   bool EndStep(const continuous::ResumePoint& point) override;
   void EndInsideStep();
+  void ReportReplayedSegments();
   [[nodiscard]] bool IsDone() const;
   [[nodiscard]] bool NeedsFingerprint() const;
 
@@ -70,6 +73,9 @@ class BackupState final : private continuous::StepVisitor {
   ChainCut cut_;
   std::vector<std::unique_ptr<BackupFile>> files_;
   bool found_fault_ = false;
+
+  size_t replayed_count_ = 0;  // The number of segments that are replayed whole.
+  uint64_t replayed_bytes_ = 0, segment_bytes_ = 0;
 
   uint64_t step_count_ = 0;
   BackupChain::Point point_;

@@ -8,14 +8,17 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
+#include <utility>
 
 #include "keyway/http/environment.hpp"
 
 namespace keyway {
 
-S3Access S3AccessOf(const std::string& endpoint) {
+S3Access S3AccessOf(const std::string& endpoint, ProgressCallback on_progress) {
   std::signal(SIGPIPE, SIG_IGN);
-  return {.endpoint = endpoint, .version_at = http::ReadVariable("AWS_S3_VERSION_AT")};
+  return {.endpoint = endpoint,
+          .version_at = http::ReadVariable("AWS_S3_VERSION_AT"),
+          .on_progress = std::move(on_progress)};
 }
 
 TemporaryFile::~TemporaryFile() {
@@ -46,7 +49,8 @@ std::string OpenBackup(const std::string& name, BackupFile::Checksum checksum, c
   if (!url) return file->Open(name, checksum);
   TemporaryFile copy;  // What is mapped stays when its name is gone.
   std::string error = copy.Make(directory);
-  if (error.empty()) error = Bucket(S3AccessOf(endpoint), url->bucket).Get(url->key, copy.path()).error;
+  const S3Access access = S3AccessOf(endpoint, file->on_progress());
+  if (error.empty()) error = Bucket(access, url->bucket).Get(url->key, copy.path()).error;
   return error.empty() ? file->Open(copy.path(), checksum, name) : error;
 }
 

@@ -11,7 +11,7 @@
 namespace keyway {
 
 // With what the environment says. From now on a server that hangs up is an error, and no signal.
-S3Access S3AccessOf(const std::string& endpoint);
+S3Access S3AccessOf(const std::string& endpoint, ProgressCallback on_progress = nullptr);
 
 // A file of this machine that is gone with this, or earlier.
 class TemporaryFile {

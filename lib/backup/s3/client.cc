@@ -122,7 +122,8 @@ Reply Client::SendOnce(const Request& request) {
                            .stall_timeout_s = stall_timeout_.GetSeconds(request.body.size()),
                            .upload_bytes_per_s = access_.upload_mbit_per_s * kBytesPerMbit,
                            .stop_fd = stop_fd_,
-                           .on_body = request.on_body};
+                           .on_body = request.on_body,
+                           .on_length = request.on_length};
   if (!request.query.empty()) message.url += "?" + request.query;
   if (request.patience == Request::Patience::kLong) message.stall_timeout_s = kLongStallTimeoutS;
   if (request.patience == Request::Patience::kCleanup) {

@@ -29,6 +29,7 @@ struct Request {
   bool creates_object = false;  // A whole upload, or the start of a multipart upload.
   Patience patience = Patience::kNormal;
   std::function<bool(int status, std::string_view bytes)> on_body;  // See http::Request.
+  std::function<void(uint64_t bytes)> on_length;                    // See http::Request.
 };
 
 // Belongs to one thread.
@@ -51,6 +52,7 @@ class Client {
   // The error names the bucket, the cause and, where one is known, the remedy.
   PlaceStatus DescribeFailure(const Reply& reply) const;
   [[nodiscard]] std::string FormatUrl(const std::string& key) const { return "s3://" + bucket_ + "/" + key; }
+  [[nodiscard]] const S3Access& access() const { return access_; }
   [[nodiscard]] const Settings& settings() const { return settings_; }
 
  private:

@@ -9,6 +9,8 @@
 
 #include "keyway/http/url.hpp"
 
+#include "backup/progress.h"
+
 namespace keyway {
 
 // The options that the user gave. An empty one is taken from the environment or from the AWS profile.
@@ -22,6 +24,7 @@ struct S3Access {
   int64_t upload_mbit_per_s = 0;       // 0 means no limit.
   // An RFC 3339 time. If it is set, a versioned bucket is read as it was then. Only keywayctl sets it.
   std::string version_at;
+  ProgressCallback on_progress;  // If set, follows the uploads and downloads of more than 8 MiB.
 };
 
 namespace s3 {

@@ -4,6 +4,7 @@
 import json
 import os
 import pty
+import select
 import shutil
 import signal
 import subprocess
@@ -295,19 +296,18 @@ def test_saving_takes_another_member_and_shows_how_far_it_is(make_cluster, need,
     wait_until("both have it", lambda: dead.client.get(b"k").kvs)
     dead.kill()
     file = tmp_path / "saved.db"
-    master, terminal = pty.openpty()
-    subprocess.run(
-        [paths.KEYWAYCTL, f"--endpoints={dead.endpoint},{node.endpoint}", "snapshot", "save", file],
-        stderr=terminal, stdout=subprocess.DEVNULL, check=True, timeout=60,
-    )  # fmt: skip
-    os.close(terminal)
-    assert b"saving [" in os.read(master, 1000)
-    os.close(master)
+    ctl(f"--endpoints={dead.endpoint},{node.endpoint}", "snapshot", "save", file)
 
-    piped = subprocess.run(
-        [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "snapshot", "save", "-"], capture_output=True, timeout=60
-    )  # fmt: skip
-    assert piped.stdout == file.read_bytes()
+    master, terminal = pty.openpty()
+    command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "snapshot", "save", "-"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=terminal) as piped:
+        os.close(terminal)
+        shown = b""
+        while b"saving [" not in shown:  # The command waits for the reader of its output meanwhile.
+            assert select.select([master], [], [], 60)[0] and len(shown) < 10_000, shown
+            shown += os.read(master, 1000)
+        assert piped.stdout.read() == file.read_bytes()
+    os.close(master)
     told = json.loads(ctl("snapshot", "status", file, "-w", "json"))
     assert told == json.loads(subprocess.run(
         [need(peers.etcdutl), "snapshot", "status", file, "-w", "json"], capture_output=True, check=True

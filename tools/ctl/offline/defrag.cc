@@ -86,9 +86,7 @@ std::string Defrag(const MemberSummary& member, const std::string& store, const 
   error = load(&from, store);
   if (error.empty()) error = load(&to, copy);
   StoreSum sum;
-  if (error.empty())
-    error = RewriteStore(
-        &from, &to, [](const TableSum&) {}, &sum);
+  if (error.empty()) error = RewriteStore(&from, &to, &sum);
   if (error.empty() && ::renameat2(AT_FDCWD, copy.c_str(), AT_FDCWD, store.c_str(), RENAME_EXCHANGE) != 0) {
     error = "cannot replace " + store + " with its copy: " + std::strerror(errno) + ". Use `keywayctl store rewrite`";
   }

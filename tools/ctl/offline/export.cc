@@ -14,7 +14,7 @@
 #include "offline/keywayd.h"
 #include "offline/member_files.h"
 #include "output/output.h"
-#include "output/progress_bar.h"
+#include "output/progress.h"
 #include "offline/recovery_report.h"
 
 namespace keyway::ctl {
@@ -109,8 +109,9 @@ bbolt::Layout Finish(ItemReader* item, EtcdFile* file) {
 }
 
 // The items of a member, into a file. `on_item` is called behind each of them, and may return an error text, as this does.
+// It receives the revision of a record, and 0 for other items.
 std::string ReadItems(Keywayd* keywayd, EtcdFile* file, bbolt::Layout* layout,
-                      const std::function<std::string()>& on_item) {
+                      const std::function<std::string(int64_t revision)>& on_item) {
   keywayd->Write("yes\n");
   keywayd->Flush();
   std::string error;
@@ -151,38 +152,46 @@ std::string ReadItems(Keywayd* keywayd, EtcdFile* file, bbolt::Layout* layout,
         break;
       case 'e':
         *layout = Finish(&item, file);
-        return on_item();
+        return on_item(0);
       default:
         return std::string(View(item.Bytes()));
     }
-    error = on_item();
+    error = on_item(bytes[0] == 'k' ? ItemReader(std::string_view(bytes).substr(1)).Signed() : 0);
   }
   return error;
 }
 
 // Returns an error text.
-std::string WriteFile(Keywayd* keywayd, BackupOutput* output) {
+std::string WriteFile(Keywayd* keywayd, uint64_t revision_count, BackupOutput* output, Progress* progress) {
   bbolt::Layout layout, again;
   {
     EtcdFile measure;
-    const std::string error = ReadItems(keywayd, &measure, &layout, [] { return std::string(); });
+    progress->Hide();
+    Progress measuring(ProgressUnit::kRevisions);
+    uint64_t read_count = 0;
+    int64_t last_revision = 0;
+    const std::string error = ReadItems(keywayd, &measure, &layout, [&](int64_t revision) {
+      if (revision <= last_revision) return std::string();
+      last_revision = revision;
+      measuring.Report("measuring", ++read_count, revision_count);
+      return std::string();
+    });
     if (!error.empty()) return error;
   }
   EtcdFile file(layout);
   BackupDigest digest;
-  ProgressBar progress("exporting");
   uint64_t written_bytes = 0;
   const auto write = [&](size_t bytes_min) {
     if (file.output().size() < bytes_min) return std::string();
     digest.Add(file.output());
     written_bytes += file.output().size();
-    progress.Show(written_bytes, layout.bytes());
+    progress->Report("exporting", written_bytes, layout.bytes());
     std::string error = output->Write(file.output());
     file.output().clear();
     return error;
   };
   std::string error = output->Open();
-  if (error.empty()) error = ReadItems(keywayd, &file, &again, [&] { return write(kWrittenBytes); });
+  if (error.empty()) error = ReadItems(keywayd, &file, &again, [&](int64_t) { return write(kWrittenBytes); });
   if (error.empty() && again != layout)
     error = "the member's data changed between two reads. Check the disk, and run the command again";
   if (error.empty()) error = write(0);
@@ -203,9 +212,12 @@ int RunExport(const std::string& path, const ExportFlags& flags) {
   if (!error.empty()) return Fail(kError, error);
   Keywayd keywayd;
   Keywayd::Said said;
+  Progress progress;
+  progress.Report("opening the copy");
   error = keywayd.StartWith(copy.config(), {"--export", "--force", "--log-level", "error",
                                             "--data-dir=" + std::filesystem::absolute(copy.place()).string()});
   if (error.empty()) error = keywayd.ReadUntil("ready", &said);
+  progress.Hide();
   if (!error.empty()) return Fail(kError, error);
   std::fprintf(stderr, "%s\n", DescribeLoss(said).c_str());
   for (const std::string& note : said["note"]) std::fprintf(stderr, "Note: %s\n", EscapeControls(note).c_str());
@@ -216,8 +228,11 @@ int RunExport(const std::string& path, const ExportFlags& flags) {
   }
   keywayd.Write(flags.accepts_loss ? "yes, accept data loss\n" : "yes\n");
   keywayd.Flush();
+  progress.Report("applying the log");
   error = keywayd.ReadUntil("done", &said);
-  if (error.empty()) error = WriteFile(&keywayd, &output);
+  const uint64_t revision_count = std::strtoull(Joined(said["revisions"]).c_str(), nullptr, 10);
+  if (error.empty()) error = WriteFile(&keywayd, revision_count, &output, &progress);
+  progress.Hide();
   if (!error.empty()) return Fail(kError, error);
   PrintLine("Exported to " + path + ", up to revision " + Joined(said["revision"]) + "; last entry: term " +
             Joined(said["term"]) + ", index " + Joined(said["index"]));

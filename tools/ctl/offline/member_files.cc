@@ -7,11 +7,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <csignal>
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
+#include <functional>
 #include <thread>
 
 #include "cli/context.h"
@@ -23,6 +25,7 @@
 #include "layout/engine_files.h"
 #include "layout/work_directories.h"
 #include "offline/master_keys.h"
+#include "output/progress.h"
 
 namespace keyway::ctl {
 namespace {
@@ -35,8 +38,23 @@ const std::string kLeftByRecovery = std::string("storage") + layout::kRecoveryIn
 
 std::string Why(const fs::path& path) { return path.string() + ": " + std::strerror(errno); }
 
+constexpr off_t kCopyStepBytes = 8 << 20;
+using OnCopied = std::function<void(uint64_t bytes)>;
+
+// Returns about as many bytes as CopyDirectory() copies.
+uint64_t MeasureFilesToCopy(const fs::path& directory) {
+  uint64_t bytes = 0;
+  std::error_code code;
+  for (fs::recursive_directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
+    struct stat status = {};
+    if (::stat(at->path().c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;
+    bytes += static_cast<uint64_t>(std::min<off_t>(status.st_size, status.st_blocks * 512));
+  }
+  return bytes;
+}
+
 // Without its holes: the log's segments and a store are made larger than what they hold.
-std::string CopyFile(const fs::path& from, const fs::path& to) {
+std::string CopyFile(const fs::path& from, const fs::path& to, const OnCopied& on_copied) {
   const layout::OpenFile in(from, O_RDONLY), out(to, O_WRONLY | O_CREAT | O_EXCL);
   if (in.get() < 0) return Why(from);
   if (out.get() < 0) return Why(to);
@@ -47,15 +65,18 @@ std::string CopyFile(const fs::path& from, const fs::path& to) {
     hole = ::lseek(in.get(), at, SEEK_HOLE);
     if (::lseek(out.get(), at, SEEK_SET) < 0) return Why(to);
     while (at < hole) {
-      if (::sendfile(out.get(), in.get(), &at, static_cast<size_t>(hole - at)) <= 0) {
-        return Why(from) + ", while it was copied to " + to.string();
-      }
+      const auto step_bytes = static_cast<size_t>(std::min(hole - at, kCopyStepBytes));
+      const ssize_t count = ::sendfile(out.get(), in.get(), &at, step_bytes);
+      if (count <= 0) return Why(from) + ", while it was copied to " + to.string();
+      // The engine syncs the copy later, and must not find gigabytes of dirty pages then.
+      ::sync_file_range(out.get(), at - count, count, SYNC_FILE_RANGE_WRITE);
+      on_copied(static_cast<uint64_t>(count));
     }
   }
   return errno == ENXIO ? "" : Why(from);  // So it says that no more data come.
 }
 
-std::string CopyDirectory(const fs::path& from, const fs::path& to) {
+std::string CopyDirectory(const fs::path& from, const fs::path& to, const OnCopied& on_copied) {
   const layout::OpenFile lock(from / kLock, O_RDONLY);
   if (lock.get() < 0 && errno != ENOENT) return Why(from / kLock);
   if (lock.get() >= 0 && ::flock(lock.get(), LOCK_SH | LOCK_NB) != 0) {
@@ -71,7 +92,7 @@ std::string CopyDirectory(const fs::path& from, const fs::path& to) {
     if (at->is_directory()) {
       fs::create_directory(copy, code);
     } else if (at->path().filename() != kLock) {
-      error = CopyFile(at->path(), copy);
+      error = CopyFile(at->path(), copy, on_copied);
     }
   }
   return code ? from.string() + ": " + code.message() : error;
@@ -197,8 +218,12 @@ std::string MemberCopy::Make(const std::string& data_directory, const std::strin
            "delete the directory if an interrupted export left it";
   }
   DeleteWhenStopped(place_, stops);
-  error = CopyDirectory(store_, fs::path(place_) / "storage");
-  return error.empty() ? CopyDirectory(log_, fs::path(place_) / "log") : error;
+  Progress progress;
+  uint64_t copied_bytes = 0;
+  const uint64_t total_bytes = MeasureFilesToCopy(store_) + MeasureFilesToCopy(log_);
+  const OnCopied on_copied = [&](uint64_t bytes) { progress.Report("copying", copied_bytes += bytes, total_bytes); };
+  error = CopyDirectory(store_, fs::path(place_) / "storage", on_copied);
+  return error.empty() ? CopyDirectory(log_, fs::path(place_) / "log", on_copied) : error;
 }
 
 std::string MemberCopy::ReadConfig(const std::string& data_directory, const std::string& config_file) {

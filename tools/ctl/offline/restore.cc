@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // snapshot restore and import: a new data directory out of backups, or out of an etcd's database. All of
-// it is read and checked first. The kernel writes the directory: host/offline/state_import.h has what it is told.
+// it is read and checked first, except that the checksum of one large file is computed while the data is written. The
+// last item, which makes the data usable, waits for that checksum.
+// The kernel writes the directory: host/offline/state_import.h has what it is told.
 #include "offline/restore.h"
 
 #include <endian.h>
@@ -38,7 +40,7 @@
 #include "offline/master_keys.h"
 #include "output/output.h"
 #include "backup/read/point_in_time.h"
-#include "output/progress_bar.h"
+#include "output/progress.h"
 #include "backup/read/remote_backup.h"
 #include "backup/read/restore_records.h"
 #include "offline/restore_report.h"
@@ -59,6 +61,7 @@ constexpr uint64_t kEndedLeaseTtlS = 60;
 // The launcher sets this variable when it adopts etcd's data. It has the last numbers of the head, separated by spaces.
 const char* GetAdoptedIds() { return std::getenv("KEYWAY_INTERNAL_ADOPTED_IDS"); }
 
+constexpr uint64_t kProgressStepBytes = 1 << 20;
 constexpr size_t kVarintBytesMax = 10;
 
 // Returns the end of the varint.
@@ -90,23 +93,26 @@ class Item {
 // What the kernel is told.
 class Sender {
  public:
-  explicit Sender(Keywayd* keywayd) : keywayd_(keywayd) {}
+  Sender(Keywayd* keywayd, ProgressCallback on_progress) : keywayd_(keywayd), on_progress_(std::move(on_progress)) {}
 
-  // Returns an error text if the records cannot be read. keywayd then discards what it has received.
+  // Returns an error text if the records cannot be read or verified. keywayd then discards what it has received.
   std::string SendAll(BackupState* state, RestoreRecords* records, const RestoreFlags& flags) {
     SendHead(*state, flags);
     SendLeases(state);
     SendUsers(*state);
     if (flags.marks_as_copy) Send(Item('r').Bytes(migration::kCopyRole).Number(0));
     SendRules(*state);
-    ProgressBar progress("restoring");
-    uint64_t sent_bytes = 0;
+    uint64_t sent_bytes = 0, reported_bytes = 0;
     const uint64_t total_bytes = records->CountBytes();
     std::string error = records->Visit([&](const BackupRecord& record) {
       SendRecord(record);
       sent_bytes += record.value.size();
-      progress.Show(sent_bytes, total_bytes);
+      if (sent_bytes - reported_bytes < kProgressStepBytes) return;
+      reported_bytes = sent_bytes;
+      on_progress_("restoring", sent_bytes, total_bytes);
     });
+    if (error.empty()) error = state->FinishChecksum();
+    on_progress_("restoring", sent_bytes, sent_bytes);
     if (error.empty()) Send(Item('e'));
     keywayd_->Flush();
     return error;
@@ -200,6 +206,7 @@ class Sender {
   }
 
   Keywayd* const keywayd_;
+  const ProgressCallback on_progress_;
   bool is_reading_ = true;
 };
 
@@ -308,7 +315,8 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
   return AppendEncryptionSection(out);
 }
 
-// Makes this process the user who has to own the store. keywayd checks that the directory is empty.
+// Makes this process the user who has to own the store. keywayd checks that the directory is empty. The threads for the
+// checksum and the progress may be running, but they create no files.
 std::string TakePlace(fs::path store, const RestoreFlags& flags) {
   std::error_code code;
   const fs::path data_directory = store.parent_path();
@@ -359,12 +367,14 @@ void WriteMemberStamp(const fs::path& data_directory) {
 }
 
 // `said` receives the new cluster's ID and voters.
-std::string Restore(BackupState* state, const RestoreFlags& flags, Keywayd::Said* said) {
+std::string Restore(BackupState* state, const RestoreFlags& flags, const ProgressCallback& on_progress,
+                    Keywayd::Said* said) {
   std::vector<std::string> words = {"--restore", "--log-level", "error"};
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
   if (error.empty()) error = CheckState(flags);
   RestoreRecords records(state);
+  on_progress("preparing", 0, 0);
   if (error.empty()) error = records.Prepare(store);
   if (error.empty()) error = TakePlace(store, flags);
   if (!error.empty()) return error;
@@ -378,7 +388,7 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, Keywayd::Said
     error = keywayd.Start(words);
   }
   if (!error.empty()) return error;
-  error = Sender(&keywayd).SendAll(state, &records, flags);
+  error = Sender(&keywayd, on_progress).SendAll(state, &records, flags);
   return error.empty() ? keywayd.ReadUntil("done", said) : error;
 }
 
@@ -542,20 +552,36 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   }
   if (error.empty()) error = ChooseKeys(flags);
   if (!error.empty()) return Fail(kError, error);
+  Progress progress;
+  ProgressCallback on_progress = progress.MakeCallback();
+  // The launcher logs the progress of an adoption itself, and takes this output for the cause of a failure.
+  if (GetAdoptedIds() != nullptr) on_progress = [](std::string_view, uint64_t, uint64_t) {};
   FoundBackup found;
   error = MessageOf(FindBackup(flags.files, AddMembers(flags),
-                     {flags.skips_checksum ? BackupFile::Checksum::kIgnored : checksum, flags.s3_endpoint, store},
-                     &found));
+                               {.checksum = flags.skips_checksum ? BackupFile::Checksum::kIgnored : checksum,
+                                .s3_endpoint = flags.s3_endpoint,
+                                .download_directory = store,
+                                .on_progress = on_progress,
+                                .defers_checksum = !flags.is_dry_run},
+                               &found));
+  // A damaged file explains any other failure.
+  const auto fail = [&](int code) {
+    const std::string damage = found.state == nullptr ? "" : found.state->FinishChecksum();
+    progress.Hide();
+    return Fail(RunsAsEtcdTool() ? kError : damage.empty() ? code : kInvalidInput, damage.empty() ? error : damage);
+  };
+  progress.Hide();
   if (const std::string misuse = found.is_folder ? "" : CheckNeedsNoFolder(flags); !misuse.empty()) error = misuse;
   if (error.empty() && !flags.skips_log) error = CheckLog(found.state->last_file());
   if (error.empty() && flags.bump != 0)
     error = ExtendBump(FindHighestKnownRevision(context, flags, &found), &found, &flags.bump);
-  if (!error.empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, error);
+  if (!error.empty()) return fail(kInvalidInput);
   found.PrintNotes();
   if (flags.is_dry_run) return RunDryRestore(context, flags, &found);
   Keywayd::Said said;
-  error = Restore(found.state.get(), flags, &said);
-  if (!error.empty()) return Fail(kError, error);
+  error = Restore(found.state.get(), flags, on_progress, &said);
+  if (!error.empty()) return fail(kError);
+  progress.Hide();
   if (flags.is_quiet) return kOk;
   if (flags.config_file.empty()) WriteMemberStamp(flags.data_directory);
   ReportRestore(context, flags, found, std::move(said));

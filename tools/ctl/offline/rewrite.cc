@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
+#include <functional>
 #include <vector>
 
 #include "keyway/crc32c.h"
@@ -18,6 +19,8 @@
 #include "keyway/slice.hpp"
 #include "layout/disk_files.h"
 #include "layout/work_directories.h"
+#include "offline/store_size.h"
+#include "output/progress.h"
 
 namespace keyway::ctl {
 namespace {
@@ -176,8 +179,9 @@ std::string CheckStoreFormat(StoreEngine* engine) {
   return error;
 }
 
-std::string Copy(StoreEngine* from, StoreEngine* to, const std::function<void(const TableSum&)>& progress,
-                 StoreSum* sum) {
+std::string Copy(StoreEngine* from, StoreEngine* to, Progress* progress, StoreSum* sum) {
+  const uint64_t total_bytes = EstimateStoreBytes(from->table(), from->plugin());
+  progress->Report("copying", 0, total_bytes);
   // The bytes of a batch; slices are made when it is complete.
   struct Item {
     uint32_t table;
@@ -192,10 +196,11 @@ std::string Copy(StoreEngine* from, StoreEngine* to, const std::function<void(co
       ops.push_back({KW_KV_PUT, item.table, {at, item.key_bytes}, {at + item.key_bytes, item.value_bytes}});
       at += item.key_bytes + item.value_bytes;
     }
-    const std::string error = to->Write(ops);
+    std::string error = to->Write(ops);
+    if (error.empty()) error = to->Sync();  // One fsync at the end would stall the other users of the disk.
     items.clear();
     bytes.clear();
-    progress(sum->Total());
+    progress->Report("copying", sum->Total().bytes, total_bytes);
     return error;
   };
   const std::string error =
@@ -212,14 +217,17 @@ std::string Copy(StoreEngine* from, StoreEngine* to, const std::function<void(co
         return bytes.size() >= kBatchBytes || items.size() >= kBatchOps ? flush() : "";
       });
   if (!error.empty()) return error;
-  const std::string last = items.empty() ? "" : flush();
-  return last.empty() ? to->Sync() : last;
+  return items.empty() ? "" : flush();
 }
 
-std::string Verify(StoreEngine* engine, const StoreSum& expected) {
+std::string Verify(StoreEngine* engine, const StoreSum& expected, Progress* progress) {
   StoreSum found;
-  const std::string error =
-      ScanAll(engine, &found, [](uint32_t, kw_slice, kw_slice) { return std::string(); });
+  uint64_t pairs = 0;
+  const std::string error = ScanAll(engine, &found, [&](uint32_t, kw_slice, kw_slice) {
+    if (pairs++ % 64 == 0) progress->Report("verifying", found.Total().bytes, expected.Total().bytes);
+    return std::string();
+  });
+  progress->Report("verifying", found.Total().bytes, expected.Total().bytes);
   if (!error.empty()) return error;
   for (uint32_t table = 0; table < KW_KV_TABLE_COUNT; ++table) {
     const TableSum &was = expected.tables[table], &is = found.tables[table];
@@ -252,8 +260,7 @@ TableSum StoreSum::Total() const {
   return total;
 }
 
-std::string RewriteStore(StoreEngine* from, StoreEngine* to,
-                         const std::function<void(const TableSum&)>& progress, StoreSum* out) {
+std::string RewriteStore(StoreEngine* from, StoreEngine* to, StoreSum* out) {
   std::string destination = to->data_directory();
   while (destination.size() > 1 && destination.back() == '/') destination.pop_back();
   // The copy is made beside what a link leads to, and takes that one's place.
@@ -263,6 +270,8 @@ std::string RewriteStore(StoreEngine* from, StoreEngine* to,
   std::string error = CheckPlaces(from->data_directory(), destination);
   if (error.empty()) error = BecomeOwnerOf(from->data_directory());
   if (!error.empty()) return error;
+  Progress progress;
+  progress.Report("opening");
   error = from->Start();  // Refused while a node uses it.
   if (error.empty()) error = CheckStoreFormat(from);
   if (!error.empty()) return error;
@@ -272,16 +281,17 @@ std::string RewriteStore(StoreEngine* from, StoreEngine* to,
   if (!error.empty()) return error;
   to->set_data_directory(work.store());
   error = to->Start();
-  if (error.empty()) error = Copy(from, to, progress, out);
+  if (error.empty()) error = Copy(from, to, &progress, out);
   if (error.empty() && out->Total().pairs == 0) error = from->data_directory() + ": the store is empty";
   to->Stop();
   if (error.empty()) error = to->Start();  // What is on the disk counts.
-  if (error.empty()) error = Verify(to, *out);
+  if (error.empty()) error = Verify(to, *out, &progress);
   to->Stop();
   from->Stop();
   if (error.empty()) error = SyncTree(work.store());
   if (!error.empty()) return error;
   if (std::rename(work.store().c_str(), destination.c_str()) != 0) return ErrnoText(destination, "rename");
+  progress.Hide();
   if (!out->checkpoint_damage.empty()) {
     std::fprintf(stderr, "Note: the damaged index checkpoint was left out, and the member will rebuild it: %s\n",
                  out->checkpoint_damage.c_str());

@@ -8,7 +8,6 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <string>
 
 #include "keyway/kv_store.h"
@@ -31,9 +30,8 @@ struct StoreSum {
   TableSum Total() const;  // Without a crc.
 };
 
-// Runs with both engines loaded and not started. `progress` gets what was copied so far. An error text,
+// Runs with both engines loaded and not started. It shows its progress. An error text,
 // or nothing and `out`.
-std::string RewriteStore(StoreEngine* from, StoreEngine* to,
-                         const std::function<void(const TableSum&)>& progress, StoreSum* out);
+std::string RewriteStore(StoreEngine* from, StoreEngine* to, StoreSum* out);
 
 }  // namespace keyway::ctl

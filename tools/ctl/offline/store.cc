@@ -1,11 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // store rewrite: one member's store into another engine, while the member is stopped.
-#include <unistd.h>
-
-#include <chrono>
-#include <cstdio>
-
 #include "absl/strings/str_cat.h"
 #include "commands.h"
 #include "output/json.h"
@@ -23,27 +18,6 @@ struct RewriteFlags {
   std::vector<std::string> from, to;
 };
 
-// One line on a terminal, a few times a second.
-class Progress {
- public:
-  void Show(const TableSum& done) {
-    const auto now = std::chrono::steady_clock::now();
-    if (!on_terminal_ || now < next_) return;
-    next_ = now + std::chrono::milliseconds(200);
-    shown_ = true;
-    std::fprintf(stderr, "\r%llu pairs, %s copied ", static_cast<unsigned long long>(done.pairs),
-                 ByteSize(done.bytes).c_str());
-  }
-  void End() {
-    if (shown_) std::fprintf(stderr, "\r\x1b[K");
-  }
-
- private:
-  const bool on_terminal_ = ::isatty(2) == 1;
-  bool shown_ = false;
-  std::chrono::steady_clock::time_point next_{};
-};
-
 int RunRewrite(const Context& context, const RewriteFlags& flags) {
   const std::string directory =
       flags.plugin_directory.empty() ? FindPluginDirectory() : flags.plugin_directory;
@@ -58,10 +32,7 @@ int RunRewrite(const Context& context, const RewriteFlags& flags) {
   if (!error.empty()) return Fail(kInvalidInput, error);
   const std::string source = from.data_directory(), destination = to.data_directory();
   StoreSum sum;
-  Progress progress;
-  error = RewriteStore(
-      &from, &to, [&](const TableSum& done) { progress.Show(done); }, &sum);
-  progress.End();
+  error = RewriteStore(&from, &to, &sum);
   if (!error.empty()) return Fail(kError, error);
   const TableSum total = sum.Total();
   if (context.flags.is_json()) {

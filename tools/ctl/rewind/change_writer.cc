@@ -9,9 +9,9 @@
 #include <vector>
 
 #include "client/session.h"
+#include "output/progress.h"
 #include "output/quoting.h"
 #include "rewind/key_pages.h"
-#include "rewind/key_progress.h"
 
 namespace keyway::ctl {
 namespace {
@@ -43,7 +43,7 @@ etcdserverpb::TxnRequest MakeGuardedTxn(std::span<const KeyChange> changes) {
 class ChangeWriter {
  public:
   ChangeWriter(Client* client, uint64_t total, bool detaches_leases, RewindResult* result)
-      : client_(client), detaches_leases_(detaches_leases), result_(result), progress_("Wrote", total) {}
+      : client_(client), detaches_leases_(detaches_leases), result_(result), total_count_(total) {}
 
   Fault Add(KeyChange change) {
     const size_t bytes = (2 * change.key.size()) + change.value.size();
@@ -57,7 +57,8 @@ class ChangeWriter {
 
   Fault Flush() {
     Fault fault = batch_.empty() ? Fault{} : Write(batch_);
-    progress_.Add(batch_.size());
+    written_count_ += batch_.size();
+    progress_.Report("writing", written_count_, total_count_);
     batch_.clear();
     batch_bytes_ = 0;
     return fault;
@@ -118,7 +119,7 @@ class ChangeWriter {
   }
 
   void ReportKey(const KeyChange& change, const char* text) {
-    progress_.Erase();
+    progress_.Hide();
     std::fprintf(stderr, "Warning: %s %s.\n", QuoteForTerminal(change.key).c_str(), text);
   }
 
@@ -136,7 +137,9 @@ class ChangeWriter {
   Client* const client_;
   const bool detaches_leases_;
   RewindResult* const result_;
-  KeyProgress progress_;
+  const uint64_t total_count_;
+  uint64_t written_count_ = 0;
+  Progress progress_{ProgressUnit::kKeys};
   std::vector<KeyChange> batch_;
   size_t batch_bytes_ = 0;
 };

@@ -5,8 +5,8 @@
 #include <unordered_map>
 #include <utility>
 
+#include "output/progress.h"
 #include "rewind/key_pages.h"
-#include "rewind/key_progress.h"
 
 namespace keyway::ctl {
 namespace {
@@ -102,7 +102,8 @@ class RewindPlanner {
 Fault PlanRewind(Client* client, const RewindScope& scope, const KeyReader& read_earlier, RewindPlan* plan) {
   RewindPlanner planner(client, scope, plan);
   KeyPages pages(client, scope.to_prefix, 0, scope.is_missing_only);
-  KeyProgress progress("Compared", 0);
+  Progress progress(ProgressUnit::kKeys);
+  uint64_t compared_count = 0;
   mvccpb::KeyValue earlier;
   mvccpb::KeyValue current;
   Fault fault = read_earlier(&earlier);
@@ -122,7 +123,7 @@ Fault PlanRewind(Client* client, const RewindScope& scope, const KeyReader& read
                             has_current ? &current : nullptr);
     if (fault.code == kOk && has_earlier) fault = read_earlier(&earlier);
     if (fault.code == kOk && has_current) fault = pages.ReadNext(&current);
-    progress.Add(1);
+    progress.Report("comparing", ++compared_count);
   }
   return fault;
 }

@@ -11,6 +11,7 @@
 
 #include "backup/increment.h"
 #include "backup/place.h"
+#include "output/progress.h"
 
 namespace keyway::ctl {
 namespace {
@@ -39,8 +40,8 @@ std::string FolderOf(const std::string& file) {
 }
 // `endpoint`: as for BackupOutput.
 std::unique_ptr<BackupPlace> PlaceAt(const std::string& folder, const std::string& endpoint,
-                                     int64_t upload_mbit_per_s = 0) {
-  S3Access access = ParseS3Url(folder) ? S3AccessOf(endpoint) : S3Access();
+                                     int64_t upload_mbit_per_s = 0, const ProgressCallback& on_progress = nullptr) {
+  S3Access access = ParseS3Url(folder) ? S3AccessOf(endpoint, on_progress) : S3Access();
   access.upload_mbit_per_s = upload_mbit_per_s;
   return BackupPlace::Of(folder, access);
 }
@@ -129,7 +130,10 @@ std::string BackupOutput::CheckIncrementPlace(const BackupFile& base) const {
 
 std::string BackupOutput::Keep() {
   if (is_stdout()) return "";
-  std::string error = PlaceAt(FolderOf(file_), endpoint_, upload_mbit_per_s_)->Take(part_, NameOf(file_)).error;
+  Progress progress;
+  if (ParseS3Url(file_)) progress.Report("uploading");
+  const auto place = PlaceAt(FolderOf(file_), endpoint_, upload_mbit_per_s_, progress.MakeCallback());
+  std::string error = place->Take(part_, NameOf(file_)).error;
   is_part_there_ = !error.empty();
   return error;
 }

@@ -106,7 +106,13 @@ class BackupOutput {
  private:
   std::string WriteToFile(std::string_view bytes) {
     has_begun_ = true;
-    return layout::WriteAll(descriptor_, bytes) ? "" : Why(is_stdout() ? "stdout" : part_);
+    if (!layout::WriteAll(descriptor_, bytes)) return Why(is_stdout() ? "stdout" : part_);
+    // Starting the write-back keeps the final fsync short. That fsync also reports any error of the write-back.
+    dirty_bytes_ += bytes.size();
+    if (dirty_bytes_ < kDirtyBytesMax || is_stdout()) return "";
+    dirty_bytes_ = 0;
+    ::sync_file_range(descriptor_, 0, 0, SYNC_FILE_RANGE_WRITE);
+    return "";
   }
   static std::string Why(const std::string& path) { return path + ": " + std::strerror(errno); }
   static uint64_t NewName() {
@@ -131,6 +137,7 @@ class BackupOutput {
     std::raise(signal);
   }
 
+  static constexpr size_t kDirtyBytesMax = 8 << 20;
   inline static std::atomic<const char*> stopped_part_ = nullptr;  // Of the process: it writes one at a time.
   inline static std::atomic<bool> stop_leaves_part_ = false;
   const std::string file_, endpoint_;
@@ -141,6 +148,7 @@ class BackupOutput {
   std::string base_id_;
   std::optional<BackupEncryptor> encryptor_;
   uint64_t name_ = NewName();
+  size_t dirty_bytes_ = 0;
   int descriptor_ = -1;
   bool is_part_there_ = false, has_begun_ = false, leaves_part_ = false;
 };

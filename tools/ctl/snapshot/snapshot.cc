@@ -15,7 +15,7 @@
 #include "commands.h"
 #include "cli/etcd_names.h"
 #include "offline/master_keys.h"
-#include "output/progress_bar.h"
+#include "output/progress.h"
 #include "backup/read/remote_backup.h"
 #include "output/show.h"
 #include "snapshot/snapshot_encryption.h"
@@ -96,7 +96,8 @@ class Download {
     const std::unique_ptr<Rpc> call =
         client->Start(kSnapshot, has_timeout_ ? client->Timeout() : Deadline::max());
     call->Send(Request(sent_bytes_), true);
-    ProgressBar progress("saving");
+    Progress progress;
+    progress.Report("saving");
     etcdserverpb::SnapshotResponse response;
     const auto receive = [&] {
       return has_timeout_ ? call->Receive(&response)
@@ -109,7 +110,7 @@ class Download {
       if (response.blob().empty()) continue;
       if (std::exchange(goes_on, false) && !is_kept) error = Begin();
       if (error.empty()) error = Take(response.blob());
-      progress.Show(sent_bytes_, sent_bytes_ + response.remaining_bytes());
+      progress.Report("saving", sent_bytes_, sent_bytes_ + response.remaining_bytes());
       patience = kSilenceMax;
     }
     if (error.empty() && !call->has_ended()) {
@@ -180,10 +181,22 @@ class Download {
   std::string last_, server_version_;
 };
 
+std::string OpenWithProgress(const std::string& name, BackupFile::Checksum checksum, const std::string& endpoint,
+                             BackupFile* file) {
+  Progress progress;
+  file->ReportTo(progress.MakeCallback());
+  std::string error = OpenBackup(name, checksum, endpoint, "", file);
+  file->ReportTo(nullptr);
+  return error;
+}
+
 std::string CheckPart(const std::string& part, const BackupFile& base) {
+  Progress progress;
   BackupFile increment;
+  increment.ReportTo(progress.MakeCallback());
   std::string error = increment.Open(part, BackupFile::Checksum::kNeeded);
   if (error.empty()) error = CheckFollows(increment, base);
+  progress.Hide();
   if (error.empty() && !CanProveFollows(increment, base)) {
     std::fprintf(stderr,
                  "Warning: only the last revision of %s was compared with the member, because that file or "
@@ -246,7 +259,7 @@ int RunSave(const Context& context, const SaveFlags& flags) {
       return Fail(kBadArguments,
                   "an incremental backup cannot go to standard output, because it is verified before it is "
                   "kept. Specify a file");
-    std::string error = OpenBackup(flags.base, BackupFile::Checksum::kNeeded, flags.endpoint, "", &base);
+    std::string error = OpenWithProgress(flags.base, BackupFile::Checksum::kNeeded, flags.endpoint, &base);
     if (!error.empty()) return Fail(kInvalidInput, error);
     error = output.CheckIncrementPlace(base);
     if (!error.empty()) return Fail(kError, error);
@@ -273,7 +286,7 @@ int RunSave(const Context& context, const SaveFlags& flags) {
 int RunStatus(const Context& context, const std::string& name, const std::string& endpoint) {
   if (const std::optional<int> code = RunSegmentStatus(context, name, endpoint)) return *code;
   BackupFile file;
-  const std::string error = OpenBackup(name, BackupFile::Checksum::kIfThere, endpoint, "", &file);
+  const std::string error = OpenWithProgress(name, BackupFile::Checksum::kIfThere, endpoint, &file);
   if (!error.empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, error);
   const BackupSummary& of = file.summary();
   const BackupTotals totals = file.ComputeTotals();
@@ -313,7 +326,7 @@ int RunStatus(const Context& context, const std::string& name, const std::string
 int RunHashKv(const Context& context, const std::string& name, int64_t revision,
               const std::string& endpoint) {
   BackupFile file;
-  std::string error = OpenBackup(name, BackupFile::Checksum::kIfThere, endpoint, "", &file);
+  std::string error = OpenWithProgress(name, BackupFile::Checksum::kIfThere, endpoint, &file);
   if (error.empty() && file.is_increment())
     error = name +
             " is an incremental backup, which cannot be hashed alone. Restore it with its full backup first";

@@ -16,7 +16,7 @@
 #include "offline/restore.h"
 #include "output/json.h"
 #include "output/output.h"
-#include "output/progress_bar.h"
+#include "output/progress.h"
 
 namespace keyway::ctl {
 namespace {
@@ -172,7 +172,7 @@ int ListFolder(const Context& context, const std::string& where, const std::stri
 }
 
 void VerifyChains(BackupFolder* folder) {
-  ProgressBar progress("verifying");
+  Progress progress;
   const auto count_bytes = [](const BackupChain& chain) {
     uint64_t bytes = chain.segments.base ? chain.segments.base->bytes : 0;
     for (const continuous::SegmentName& segment : chain.segments.segments) bytes += segment.bytes;
@@ -182,7 +182,7 @@ void VerifyChains(BackupFolder* folder) {
   uint64_t done_bytes = 0;
   for (const BackupChain& chain : folder->chains) total_bytes += count_bytes(chain);
   for (BackupChain& chain : folder->chains) {
-    if (total_bytes != 0) progress.Show(done_bytes, total_bytes);
+    progress.Report("verifying", done_bytes, total_bytes);
     done_bytes += count_bytes(chain);
     VerifyChain(folder, &chain);
   }
@@ -208,10 +208,13 @@ std::vector<std::string> ListFolderProblems(const BackupFolder& folder) {
   return problems;
 }
 
-int VerifyFiles(const Context& context, const Arguments& files, const BackupOptions& options) {
+int VerifyFiles(const Context& context, const Arguments& files, BackupOptions options) {
+  Progress progress;
+  options.on_progress = progress.MakeCallback();
   FoundBackup found;
-  if (const absl::Status status = FindBackup(files, {}, options, &found); !status.ok())
-    return Fail(kInvalidInput, MessageOf(status));
+  const absl::Status status = FindBackup(files, {}, options, &found);
+  progress.Hide();
+  if (!status.ok()) return Fail(kInvalidInput, MessageOf(status));
   found.PrintNotes();
   if (context.flags.is_json()) {
     PrintJson(Json::array({Json({{"kind", "manual"}, {"toRevision", found.state->revision()}})}));

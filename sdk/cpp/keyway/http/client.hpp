@@ -16,6 +16,7 @@
 #include <cctype>
 #include <chrono>
 #include <cstdint>
+#include <cstdlib>
 #include <functional>
 #include <map>
 #include <memory>
@@ -59,6 +60,8 @@ struct Request {
   // If set, receives the body of a 2xx response instead of Response::body. Returning false aborts the request with
   // CURLE_WRITE_ERROR.
   std::function<bool(int status, std::string_view bytes)> on_body;
+  // If set, receives the Content-Length of each response that has one, before its body.
+  std::function<void(uint64_t bytes)> on_length;
 };
 
 struct Response {
@@ -275,6 +278,8 @@ class Transfer {
     for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
     line.remove_prefix(std::min(line.find_first_not_of(" \t", colon + 1), line.size()));
     self.response_.headers[name] = line.substr(0, line.find_last_not_of("\r\n ") + 1);
+    if (name == "content-length" && self.request_.on_length)
+      self.request_.on_length(std::strtoull(self.response_.headers[name].c_str(), nullptr, 10));
     return count;
   }
 
