@@ -8,7 +8,9 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <optional>
 
+#include "early_writeback.h"
 #include "engine.h"
 #include "keyway/prefetch.hpp"
 #include "map_guard.h"
@@ -16,6 +18,7 @@
 namespace keyway::storage_lmdb {
 namespace {
 
+constexpr uint64_t kBulkBytesMin = 10 << 20;  // A running member writes at most 8 MiB of records in one call.
 constexpr size_t kPrefetchedDeletesMax = 256;
 constexpr size_t kPrefetchedBytesMax = 512;  // The processor continues a longer run by itself.
 
@@ -30,12 +33,15 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   std::lock_guard lock(writer_.mutex);
   if (writer_.broken != 0) return Failed(error, "write after a failure", writer_.broken);
   if (reads_around_) ReadAround(false);
+  uint64_t bytes = 0;
+  for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
+  std::optional<EarlyWriteback> writeback;
+  if (bytes >= kBulkBytesMin) writeback.emplace(data_file_);
   const int result = JudgeCommit(TryBatch(ops), ops);
+  writeback.reset();
   if (result != 0) return Failed(error, "write", result);
   RefreshDiskBytes();
   LockFileInMemory();
-  uint64_t bytes = 0;
-  for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
   Touched(bytes);
   if (std::ranges::any_of(ops, [](const kw_kv_op& op) { return op.kind != KW_KV_PUT; })) UncacheFreedPages();
   return KW_OK;
