@@ -42,8 +42,8 @@ bool WriteWholeBatch(const StoreBatch& batch, const StorePlugin& store, std::str
 
 }  // namespace
 
-bool LoadItems(const std::function<bool(std::string* item)>& next, StateImport* import, const StorePlugin& store,
-               std::string* error) {
+bool LoadItems(const std::function<bool(std::string* item)>& next, StateImport* import,
+               const StorePlugin& store, std::string* error) {
   StoreBatch full;
   StoreBatch written;
   std::string item;

@@ -39,7 +39,8 @@ bool Engine::IsBulkLoad(std::span<const kw_kv_op> ops) {
     bytes += op.key.len + op.value.len;
   }
   const auto is_unordered = [](const kw_kv_op& a, const kw_kv_op& b) { return View(a.key) >= View(b.key); };
-  return ops.size() > 1 && bytes >= kIngestedBytesMin && std::ranges::adjacent_find(ops, is_unordered) == ops.end();
+  return ops.size() > 1 && bytes >= kIngestedBytesMin &&
+         std::ranges::adjacent_find(ops, is_unordered) == ops.end();
 }
 
 int32_t Engine::Ingest(std::span<const kw_kv_op> ops, kw_error* error) {

@@ -224,7 +224,8 @@ bool IsBackupFolder(const std::string& where, const std::string& s3_endpoint) {
 void BackupFolder::Open(const std::string& folder, const BackupOptions& folder_options) {
   where = folder;
   options = folder_options;
-  if (options.maybe_place == nullptr) own_place = OpenBackupPlace(where, options.s3_endpoint, options.on_progress);
+  if (options.maybe_place == nullptr)
+    own_place = OpenBackupPlace(where, options.s3_endpoint, options.on_progress);
   source.place = own_place ? own_place.get() : options.maybe_place;
 }
 

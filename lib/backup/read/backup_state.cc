@@ -196,7 +196,8 @@ void BackupState::ReportReplayedSegments() {
   if (segment_bytes_ == 0) {
     for (const continuous::SegmentName& segment : segments) segment_bytes_ += segment.bytes;
   }
-  for (; replayed_count_ < segments.size() && segments[replayed_count_].last_step <= step_.number; ++replayed_count_)
+  for (; replayed_count_ < segments.size() && segments[replayed_count_].last_step <= step_.number;
+       ++replayed_count_)
     replayed_bytes_ += segments[replayed_count_].bytes;
   folder_->options.on_progress("replaying", replayed_bytes_, segment_bytes_);
 }

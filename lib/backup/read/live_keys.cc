@@ -102,7 +102,8 @@ bool LiveKeys::Add(const BackupRecord& record) {
 
 bool LiveKeys::IsCurrent(const BackupRecord& record) const {
   const auto found = table_->slots.find(HashedKey(record.key));
-  return found != table_->slots.end() && found->entry->revision == record.revision && found->entry->sub == record.sub;
+  return found != table_->slots.end() && found->entry->revision == record.revision &&
+         found->entry->sub == record.sub;
 }
 
 std::set<uint64_t> LiveKeys::ListLeases() const {

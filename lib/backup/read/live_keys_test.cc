@@ -14,7 +14,9 @@ bool AddPut(LiveKeys* keys, const std::string& key, int64_t revision, char versi
   return keys->Add({.revision = revision, .key = key, .value = value});
 }
 
-bool AddTombstone(LiveKeys* keys, const std::string& key) { return keys->Add({.is_tombstone = true, .key = key}); }
+bool AddTombstone(LiveKeys* keys, const std::string& key) {
+  return keys->Add({.is_tombstone = true, .key = key});
+}
 
 TEST(LiveKeysTest, TellsWhetherARecordContinuesItsKey) {
   LiveKeys keys;

@@ -7,9 +7,8 @@
 #include <cstdint>
 #include <string>
 
-#include "keyway/http/url.hpp"
-
 #include "backup/progress.h"
+#include "keyway/http/url.hpp"
 
 namespace keyway {
 

@@ -31,7 +31,9 @@ def backup(source, tmp_path):
 
 
 def has_percentage(shown, phase):
-    return re.search(rf"{phase} \[[# ]+\] \d\d?%, [\d.]+ [kM]?B of [\d.]+ MB", shown) and shown.endswith(ERASE)
+    return re.search(rf"{phase} \[[# ]+\] \d\d?%, [\d.]+ [kM]?B of [\d.]+ MB", shown) and shown.endswith(
+        ERASE
+    )
 
 
 @pytest.mark.parametrize("engine", ["lmdb", "rocksdb"])
@@ -61,13 +63,17 @@ def test_offline_commands_show_their_progress_on_a_slow_disk(backup, tmp_path):
         "KEYWAY_STALL_FILE": str(tmp_path / "stall"),
     }
     data = tmp_path / "data"
-    assert has_percentage(show_on_terminal("snapshot", "restore", backup, "--data-dir", data, env=environment), "restoring")
+    assert has_percentage(
+        show_on_terminal("snapshot", "restore", backup, "--data-dir", data, env=environment), "restoring"
+    )
 
     flags = ["--from-plugin=storage-lmdb", f"--from=dir={data}/storage", "--to-plugin=storage-lmdb"]
     shown = show_on_terminal("store", "rewrite", *flags, f"--to=dir={tmp_path}/copy", env=environment)
     assert has_percentage(shown, "copying") and " of 40 MB" in shown
 
-    assert "opening the copy: " in show_on_terminal("export", tmp_path / "out.db", "--data-dir", data, env=environment)
+    assert "opening the copy: " in show_on_terminal(
+        "export", tmp_path / "out.db", "--data-dir", data, env=environment
+    )
 
 
 @pytest.mark.slow
@@ -84,6 +90,8 @@ def test_an_interrupted_download_shows_how_far_it_is(backup, tmp_path):
     with WrongStore("hiccup") as store:
         store.objects["large.db"] = backup.read_bytes()
         url = f"s3://{BUCKET}/large.db"
-        shown = show_on_terminal("snapshot", "restore", url, "--data-dir", tmp_path / "data", env=store.environment)
+        shown = show_on_terminal(
+            "snapshot", "restore", url, "--data-dir", tmp_path / "data", env=store.environment
+        )
 
     assert has_percentage(shown, "downloading") and "] 50%" in shown

@@ -49,8 +49,8 @@ struct TableSampler {
     StoreSample sample;
     kw_error error = {.size = sizeof error};
     kw_kv_cursor* cursor = nullptr;
-    if (store.cursor_open(plugin, view, table, Slice(begin), Slice(end), is_descending ? 1 : 0, &cursor, &error) !=
-        KW_OK) {
+    if (store.cursor_open(plugin, view, table, Slice(begin), Slice(end), is_descending ? 1 : 0, &cursor,
+                          &error) != KW_OK) {
       return sample;
     }
     for (size_t pairs = 0; pairs < pairs_max && sample.bytes < kSampledBytesMax; ++pairs) {

@@ -46,7 +46,8 @@ std::string ProgressText::Render(Time now) {
   if (is_hidden_ || now < next_output_) return "";
   next_output_ = now + (is_terminal_ ? kRedrawInterval : kProgressLineInterval);
   needs_erasing_ = is_terminal_;
-  return is_terminal_ ? std::string(kEraseLine) + FormatLine(now).substr(0, kProgressColumnsMax) : FormatLine(now) + "\n";
+  return is_terminal_ ? std::string(kEraseLine) + FormatLine(now).substr(0, kProgressColumnsMax)
+                      : FormatLine(now) + "\n";
 }
 
 std::string ProgressText::Hide() {
@@ -72,17 +73,20 @@ std::string ProgressText::FormatLine(Time now) const {
   const size_t cells = percent * kBarCells / 100;
   std::string line = phase_;
   line += is_terminal_ ? " [" + std::string(cells, '#') + std::string(kBarCells - cells, ' ') + "] " : ": ";
-  line += std::to_string(percent) + "%, " + (unit_ == ProgressUnit::kBytes ? ByteSize(done_) : std::to_string(done_)) +
-          " of " + FormatAmount(total_);
+  line += std::to_string(percent) + "%, " +
+          (unit_ == ProgressUnit::kBytes ? ByteSize(done_) : std::to_string(done_)) + " of " +
+          FormatAmount(total_);
   if (elapsed < kEstimateAfter || done_ == start_done_) return line;
   const double left_s = std::chrono::duration<double>(elapsed).count() * static_cast<double>(total_ - done_) /
                         static_cast<double>(done_ - start_done_);
   constexpr double kLeftSecondsMax = 100 * 3600;  // A longer estimate means that the work has stalled.
   if (left_s >= kLeftSecondsMax) return line;
-  return line + ", " + FormatGoDuration(std::chrono::seconds(static_cast<int64_t>(std::ceil(left_s)))) + " left";
+  return line + ", " + FormatGoDuration(std::chrono::seconds(static_cast<int64_t>(std::ceil(left_s)))) +
+         " left";
 }
 
-Progress::Progress(ProgressUnit unit) : text_(unit, ::isatty(STDERR_FILENO) == 1, std::chrono::steady_clock::now()) {
+Progress::Progress(ProgressUnit unit)
+    : text_(unit, ::isatty(STDERR_FILENO) == 1, std::chrono::steady_clock::now()) {
   // Some commands block signals and wait for them, so the new thread must never receive one.
   sigset_t all;
   sigset_t previous;
