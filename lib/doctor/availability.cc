@@ -47,11 +47,13 @@ bool CheckSnapshot(const MemberView& member, Diagnosis* diagnosis) {
   const std::string progress = DescribeSnapshot(member);
   const bool is_partial = member.Count("etcd_server_snapshot_apply_in_progress_total") > 0;
   if (!is_partial && progress.empty()) return false;
-  const std::string state = is_partial ? "has a partial store, and no usable data until it has installed a snapshot"
-                                       : "is catching up from a snapshot";
+  const std::string state = is_partial
+                                ? "has a partial store, and no usable data until it has installed a snapshot"
+                                : "is catching up from a snapshot";
   diagnosis->Add(Cause::kMemberLagging, member.name(), progress.empty() ? state : state + ": " + progress,
-                 progress.empty() ? "Wait. If this persists, look for snapshot_send_failed in the leader's log"
-                                  : "Wait. A restart of this member or of the leader would restart the snapshot");
+                 progress.empty()
+                     ? "Wait. If this persists, look for snapshot_send_failed in the leader's log"
+                     : "Wait. A restart of this member or of the leader would restart the snapshot");
   return true;
 }
 
@@ -68,6 +70,23 @@ bool IsSilencedByLink(const Survey& survey, const MemberView& silent, const Memb
   return std::ranges::any_of(survey.members, [&](const MemberView& leader) {
     return leader.member.id() == peer.status.leader() && CountPeerConnections(leader, silent) > 0;
   });
+}
+
+// A snapshot can fill a slow link, so that the reports of its sender and its receiver arrive late. Returns whether that
+// explains the silent member, and reports a receiver.
+bool CheckSilencedBySnapshot(const Survey& survey, const MemberView& silent, Diagnosis* diagnosis) {
+  if (!silent.endpoint.empty() || silent.answers_peers) return false;
+  const std::string id = HexId(silent.member.id());
+  for (const MemberView& peer : survey.members) {
+    if (CountPeerConnections(peer, silent).value_or(0) <= 0) continue;
+    if (peer.Count("etcd_network_snapshot_receive_inflights_total", {"From", id}) > 0) return true;
+    if (peer.Count("etcd_network_snapshot_send_inflights_total", {"To", id}) <= 0) continue;
+    diagnosis->Add(Cause::kMemberLagging, silent.name(),
+                   "is catching up from a snapshot of " + peer.name() + ", which delays its report",
+                   "Wait. Its log shows the progress as snapshot_install_progress");
+    return true;
+  }
+  return false;
 }
 
 void ReportSilentMember(const MemberView& member, bool can_be_removed, Diagnosis* diagnosis) {
@@ -149,6 +168,7 @@ void CheckQuorum(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& each : survey.members) {
     if (each.answers()) continue;
     diagnosis->Skip(kMeasuredPromises, each.name() + " does not answer");
+    if (CheckSilencedBySnapshot(survey, each, diagnosis)) continue;
     const auto has_broken_link = [&](const MemberView& peer) { return IsSilencedByLink(survey, each, peer); };
     if (std::ranges::none_of(survey.members, has_broken_link))
       ReportSilentMember(each, 2 * healthy > voters, diagnosis);

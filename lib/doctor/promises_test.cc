@@ -131,6 +131,22 @@ TEST_F(Promises, AMemberThatReceivesASnapshotShowsItsProgress) {
   EXPECT_TRUE(Has(TextOf(survey_), "(25%), about 45 s left"));
 }
 
+TEST_F(Promises, AReportThatASnapshotDelaysIsNoFailure) {
+  survey_.members[2].error = "it sent no report over its peer connection in time";
+  AddMetric(0, "etcd_network_snapshot_send_inflights_total{To=\"3\"} 1");
+  EXPECT_EQ(ListCauses(), "member_down c");
+  AddMetric(0, "etcd_network_active_peers{Local=\"1\",Remote=\"3\"} 1");
+  EXPECT_EQ(ListCauses(), "member_lagging c");
+
+  // The receiver surveys the sender.
+  survey_ = ThreeMembers();
+  survey_.members[0].error = "it sent no report over its peer connection in time";
+  AddMetric(2, "etcd_network_active_peers{Local=\"3\",Remote=\"1\"} 1");
+  EXPECT_EQ(ListCauses(), "member_down a");
+  AddMetric(2, "etcd_network_snapshot_receive_inflights_total{From=\"1\"} 1");
+  EXPECT_EQ(ListCauses(), "");
+}
+
 TEST_F(Promises, ALateReportLeavesTheConfigurationUnchecked) {
   AddMetric(1, "keyway_uptime_seconds 60");
   keywaypb::MemberConfig* const config = survey_.settings.add_members();

@@ -33,8 +33,8 @@ int32_t ReadRecordBound(const StorePlugin& store, kw_kv_view* view, const Applie
 
 RecordMeter::RecordMeter(int64_t from_revision) : next_key_(MakeFirstKey(from_revision)) {}
 
-int32_t RecordMeter::Step(const StorePlugin& store, kw_kv_view* view, const Applied& applied, size_t bytes_max,
-                          std::string* error) {
+int32_t RecordMeter::Step(const StorePlugin& store, kw_kv_view* view, const Applied& applied,
+                          size_t bytes_max, std::string* error) {
   const std::string begin = std::exchange(next_key_, {}), end = MakeFirstKey(applied.revision + 1);
   size_t bytes = 0;
   const auto visit = [&](std::string_view key, std::string_view value) {

@@ -22,7 +22,7 @@ class SnapshotProgress {
   void Begin(Phase phase, uint64_t total_bytes = 0);
   // Takes the sender's estimate, which older releases do not send.
   void SetEstimate(uint64_t total_bytes);
-  void Add(uint64_t bytes) { done_bytes_ += bytes; }
+  void Add(uint64_t bytes);
   void Tick();
 
  private:
@@ -33,6 +33,7 @@ class SnapshotProgress {
   const Self* const self_;
   Phase phase_ = Phase::kNone;
   uint64_t done_bytes_ = 0, total_bytes_ = 0;
+  uint64_t first_bytes_ = 0;  // They arrived before the clock began, so the rate excludes them.
   uint64_t begun_ms_ = 0, logged_ms_ = 0;
 };
 

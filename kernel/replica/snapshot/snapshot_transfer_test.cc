@@ -396,7 +396,7 @@ TEST_F(SnapshotTransfer, TheReceiverReportsItsProgress) {
 
   EXPECT_EQ(read("phase"), 1U);
   EXPECT_NEAR(static_cast<double>(read("done_bytes")) / static_cast<double>(read("expected_bytes")), 0.5, 0.05);
-  EXPECT_NEAR(static_cast<double>(read("remaining_seconds")), 11, 2);
+  EXPECT_NEAR(static_cast<double>(read("remaining_seconds")), 13, 2);
   leader_.Pass(kSnapshotResendMaxMs + 1);
   sender_.Tick();
   Carry();

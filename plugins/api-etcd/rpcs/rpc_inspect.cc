@@ -29,6 +29,7 @@ constexpr std::string_view kReportedMetrics =
     "keyway_client_ keyway_audit_failing keyway_auth_last_failure_ keyway_policy_failed_total "
     "keyway_memory_ keyway_tls_ keyway_is_read_replica keyway_auth_enabled keyway_prefix_quota_used_ratio "
     "keyway_snapshot_ etcd_server_snapshot_apply_in_progress_total keyway_scrub_stalled "
+    "etcd_network_snapshot_send_inflights_total etcd_network_snapshot_receive_inflights_total "
     "keyway_encryption_ keyway_thread_busy_ratio keyway_thread_cpu_wait_ratio keyway_cpu_ "
     "keyway_trouble_ keyway_migration_";
 
@@ -141,8 +142,9 @@ void ParseReport(std::string_view text, keywaypb::MemberReport* out, doctor::Mem
       doctor::ParseOptions(report.value("node_options", ReportJson::array()));
   for (const std::string& version : view->OptionValues("api-etcd", "etcd_version"))
     out->mutable_status()->set_version(version);
-  const bool has_metrics_page = !out->member().clienturls().empty() &&
-                                std::ranges::count(view->plugins, "metrics-prometheus", &keywaypb::PluginInfo::id) != 0;
+  const bool has_metrics_page =
+      !out->member().clienturls().empty() &&
+      std::ranges::count(view->plugins, "metrics-prometheus", &keywaypb::PluginInfo::id) != 0;
   if (!has_metrics_page) {
     for (const keywaypb::Sample& sample : view->metrics.samples) {
       if (sample.name() != "etcd_debugging_mvcc_keys_total") *out->add_samples() = sample;
