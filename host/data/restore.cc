@@ -31,7 +31,7 @@ bool ReadItem(std::string* item) {
 }  // namespace
 
 int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, PluginSet* plugins,
-                  UnusedData* unused) {
+                  UnusedData* unused, const DataDirectory& directory) {
   // A restore for [cluster] restore_from ends with its node, or it would disturb the next attempt.
   if (!config.policy.start.restore_incarnations.empty()) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   static char input_buffer[256 << 10];  // With the default size, there would be a system call for every 4 KiB.
@@ -45,6 +45,7 @@ int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, Pl
   plugins->Stop();
   if (!is_done) {
     unused->EndRestore(/*is_complete=*/false);
+    directory.UndoFirstStart();
     return RefuseRecovery(error);
   }
   std::printf("cluster=%s\n", HexId(members.cluster_id()).c_str());

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "kernel/replica/core_config.h"
+#include "host/data/data_directory.h"
 #include "host/data/unused_data.h"
 #include "host/plugins/plugin_set.h"
 
@@ -15,6 +16,6 @@ namespace keyway {
 
 // `deps`: store, log, logger and metrics. Stops the plugins. Returns the exit code.
 int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, PluginSet* plugins,
-                  UnusedData* unused);
+                  UnusedData* unused, const DataDirectory& directory);
 
 }  // namespace keyway

@@ -19,6 +19,7 @@ int WorkOffline(const OfflineWork& work) {
   if (const std::string fault = LoadMasterKeys(config, /*keeps_form=*/true, work.keys); !fault.empty()) {
     return RefuseRecovery(fault);
   }
+  const DataDirectory directory(config, plugins->PluginOptions());
   UnusedData unused(config, plugins->PluginOptions());
   if (const std::string fault = options.restore ? unused.BeginRestore() : ""; !fault.empty()) {
     return RefuseRecovery(fault);
@@ -46,8 +47,8 @@ int WorkOffline(const OfflineWork& work) {
   }
   core.policy.start.restore_incarnations = ReadRestoreIncarnations(config);
   if (config.policy.start.initial_auth) core.policy.start.root_secret.emplace();
-  WriteEtcdGuard(DataDirectory(config, plugins->PluginOptions()), work.services->logger);
-  return RestoreBackup(core, deps, plugins, &unused);
+  WriteEtcdGuard(directory, work.services->logger);
+  return RestoreBackup(core, deps, plugins, &unused, directory);
 }
 
 void WriteEtcdGuard(const DataDirectory& directory, Logger* logger) {

@@ -8,8 +8,9 @@ import subprocess
 import pytest
 
 from harness import peers
-from harness.backups import everything, start_etcd
+from harness.backups import everything, restore, start_etcd
 from harness.client import rpc
+from harness.ctl import ctl
 from harness.index_checkpoint import restart, start_filled, wait_for_checkpoint
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -69,3 +70,22 @@ def test_etcd_uses_the_free_pages_of_a_backup(make_cluster, need, label, tmp_pat
     assert status["revision"] == revisions[-1]
     for revision in (0, revisions[300]):
         assert everything(etcd.client, revision) == everything(node.client, revision)
+
+
+def test_a_large_damaged_backup_leaves_no_directory(make_cluster, label, tmp_path):
+    """Its checksum is verified while the records are written."""
+    node = make_cluster(1).one
+    for number in range(34):
+        node.client.put(b"k/%d" % number, bytes(1_000_000))
+    backup = bytearray(save(node)[0])
+    backup[backup.rindex(b"k/33") + 1000] ^= 1
+    file = tmp_path / "damaged.db"
+    file.write_bytes(backup)
+    target = make_cluster(1, start=False, name=f"{label}-target").one
+
+    assert "checksum does not match" in restore(target, file, code=3)
+    assert "checksum does not match" in ctl(
+        "snapshot", "restore", file, "--data-dir", tmp_path / "new", code=3
+    )
+
+    assert not target.data_dir.exists() and not (tmp_path / "new").exists()
