@@ -28,7 +28,8 @@ TEST(ObsoleteRecords, TheSumIsATightUpperBoundAfterAnyCompactionAndRestart) {
       records.Add(revision, model.back().second);
     }
     compacted += static_cast<int64_t>(random() % static_cast<uint64_t>(revision - compacted + 1));
-    for (; !model.empty() && model.front().first <= compacted; model.pop_front()) bytes -= model.front().second;
+    for (; !model.empty() && model.front().first <= compacted; model.pop_front())
+      bytes -= model.front().second;
     records.OnCompacted(compacted);
     ObsoleteRecords restarted;
     ASSERT_TRUE(restarted.Decode(records.Encode()));

@@ -148,7 +148,8 @@ void BackgroundBudget::Charge(WorkKind kind, uint64_t duration_ns, uint64_t byte
   }
   // An unused share is kept for one period, because a lightly loaded member has few turns.
   const uint64_t from_ns = std::max(account.rested_ns, *now_ns_ - std::min(*now_ns_, kPeriodNs));
-  account.rested_ns = std::min(from_ns + (duration_ns * 100 / RuleOf(kind).fixed_share), *now_ns_ + kRestNsMax);
+  account.rested_ns =
+      std::min(from_ns + (duration_ns * 100 / RuleOf(kind).fixed_share), *now_ns_ + kRestNsMax);
 }
 
 void BackgroundBudget::ChargeTurn(WorkKind kind, uint64_t estimate_ns, uint64_t bytes) {

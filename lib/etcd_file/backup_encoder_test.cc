@@ -123,7 +123,8 @@ TEST_F(BackupEncoderTest, AnIncrementHasItsOwnRecordsAndTheFingerprintOfItsBase)
   snapshot_.record_count_max = 52;
   snapshot_.record_bytes_max = 52 * value_.size();
 
-  const std::string file = Encode({.etcd_version = "3.7.0", .from_revision = 70, .has_proof = true}).value_or("");
+  const std::string file =
+      Encode({.etcd_version = "3.7.0", .from_revision = 70, .has_proof = true}).value_or("");
 
   EXPECT_EQ(ReadValues(file, "key").size(), 52U);
   EXPECT_EQ(base.base.revision, 0);

@@ -21,7 +21,7 @@ def format_readme(results: Results) -> list[str]:
 
 BLOCKS = {
     "README.md": {"benchmark": format_readme},
-    "docs/operate/sizing.md": {"sizing": tables.format_sizes},
+    "docs/operate/sizing.md": {"sizing": tables.format_sizes, "large": task_tables.format_large},
     "docs/reference/benchmarks.md": {
         "setup": tables.format_setup,
         "benchmark": tables.format_main,
@@ -31,7 +31,6 @@ BLOCKS = {
         "compression": tables.format_compression,
         "sustained": tables.format_sustained,
         "operator": task_tables.format_operator,
-        "large": task_tables.format_large,
     },
 }
 

@@ -80,7 +80,9 @@ class MockServer:
                 data = response.body.encode() if isinstance(response.body, str) else response.body
                 self.send_response(response.status)
                 if self.close_connection:
-                    self.send_header("Connection", "close")  # Otherwise the next request races with the close.
+                    self.send_header(
+                        "Connection", "close"
+                    )  # Otherwise the next request races with the close.
                 for name, value in {
                     **response.headers,
                     "Content-Length": str(len(data)),

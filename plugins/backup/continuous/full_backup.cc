@@ -63,7 +63,8 @@ class FullBackupWriter {
     const bool is_first = !chunk_.has_value();
     if (!is_first && snapshot().is_last != 0) return absl::OkStatus();
     chunk_ = is_first ? context_.AskSnapshot(0, KW_SNAPSHOT_SIZED) : context_.AskSnapshot(snapshot().id, 0);
-    if (!chunk_->ok()) return absl::UnavailableError(std::string("cannot take a snapshot: ") + chunk_->text());
+    if (!chunk_->ok())
+      return absl::UnavailableError(std::string("cannot take a snapshot: ") + chunk_->text());
     if (is_first) {
       history_ = DecodeHistory(View(snapshot().history));
       result_.name = {.cluster = Load(context_.node->cluster_id),
@@ -71,7 +72,8 @@ class FullBackupWriter {
                       .member = Load(context_.node->member_id),
                       .revision = snapshot().revision};
     }
-    return encoder_.Add(*chunk_->operator->()) ? absl::OkStatus() : absl::InternalError(BackupEncoder::kOverflowText);
+    return encoder_.Add(*chunk_->operator->()) ? absl::OkStatus()
+                                               : absl::InternalError(BackupEncoder::kOverflowText);
   }
 
   absl::Status Write(const std::string& path) {

@@ -175,7 +175,9 @@ def snapshot_over_a_slow_link(scene: Scene) -> Steps:
         relay.bytes_per_s = SLOW_LINK_BYTES_PER_S
     victim.start()
     yield Expected(victim.name, r"snapshot: received .* of .* \(\d+%\), about \d+ s left")
-    wait_until("the progress in the log", lambda: re.search("snapshot_install_progress .* percent=", victim.log()))
+    wait_until(
+        "the progress in the log", lambda: re.search("snapshot_install_progress .* percent=", victim.log())
+    )
     for relay in links:
         relay.bytes_per_s = 0
 
