@@ -21,6 +21,9 @@ void AddWritten(Revision revision, size_t record_bytes, WriteTotals* totals) {
   totals->weight += 1 + record_bytes / kBytesPerWeight;
 }
 
+// Returns the first compaction that removes a replaced version. A compaction keeps all versions of its own revision.
+int64_t FindRemoval(Revision replaced, Revision by) { return std::max(by.main, replaced.main + 1); }
+
 bool DecodeRead(Revision revision, const SharedBytes& record, RecordFields* fields) {
   return DecodeRecord(record.view(), fields) && fields->mod_revision == revision.main;
 }
@@ -53,9 +56,11 @@ bool Mvcc::ReplayRecord(Revision revision, const RecordFields& fields, size_t re
   ends_.Add(revision);
   RecordFields indexed = fields;
   if (mutant::Is(mutant::kLeaseKeysForgotten)) indexed.lease = 0;
+  // The first record of a revision cannot replace a version of the same revision.
+  const Revision replaced = revision.sub == 0 ? Revision() : index_.FindOrNew(fields.key).revision();
   uint32_t replaced_bytes = 0;
   if (!index_.Restore(revision, indexed, static_cast<uint32_t>(record_bytes), &replaced_bytes)) return false;
-  if (replaced_bytes != 0) obsolete_.Add(revision.main, replaced_bytes);
+  if (replaced_bytes != 0) obsolete_.Add(FindRemoval(replaced, revision), replaced_bytes);
   if (fields.create_revision == 0) obsolete_.Add(revision.main + 1, record_bytes);
   return true;
 }
@@ -190,7 +195,7 @@ void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
   change.revision.crc32c = SealedChecksum(change.record);
 
   FillPrev(item, &change);
-  if (existed) obsolete_.Add(change.revision.main, item.record_bytes());
+  if (existed) obsolete_.Add(FindRemoval(item.revision(), change.revision), item.record_bytes());
   const uint32_t cache_slot = cache_.InsertWritten(item, change.revision, change.record, needs_previous_);
   index_.Put(key, &item, {change.revision, lease, static_cast<uint32_t>(change.record.size()), cache_slot});
   AddWritten(change.revision, change.record.size(), &pending_written_);
@@ -213,7 +218,7 @@ void Mvcc::Delete(std::string_view key, Item* item) {
   change.revision.crc32c = SealedChecksum(change.record);
   int64_t old_lease = item->lease();
 
-  obsolete_.Add(change.revision.main, item->record_bytes());
+  obsolete_.Add(FindRemoval(item->revision(), change.revision), item->record_bytes());
   obsolete_.Add(change.revision.main + 1, change.record.size());  // A compaction keeps a tombstone at its revision.
   cache_.Remove(*item);
   index_.Delete(item, change.revision);

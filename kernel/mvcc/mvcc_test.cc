@@ -110,6 +110,19 @@ TEST_F(MvccTest, OneTxnIsOneRevisionWithASubForEachKey) {
 
 // ---- ranges ----
 
+// A compaction keeps all versions of its own revision.
+TEST_F(MvccTest, TheBoundOfTheRecordsIncludesAVersionThatItsOwnRevisionReplaced) {
+  Run(Txn().Put("k", std::string(ObsoleteRecords::kGroupBytesMin, 'v')).Delete("a", std::string_view("\0", 1)));
+  FakeLeases leases;
+  Mvcc restored(Options(), &leases);
+  mvcc_.TakeChanges(10, [&](const Change& change) { restored.RestoreRecord(change.revision, change.record.view()); });
+
+  for (Mvcc* store : {&mvcc_, &restored}) {
+    store->obsolete().OnCompacted(2);
+    EXPECT_EQ(store->BoundRecords().value_or(RecordTotals()).count, 2U);
+  }
+}
+
 TEST_F(MvccTest, CountIgnoresLimitAndFilters) {
   FillFour();
   struct {

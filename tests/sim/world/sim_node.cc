@@ -360,6 +360,7 @@ void SimNode::Submit(core::Lane lane, std::unique_ptr<core::Job> job) {
       read_jobs_.emplace(id, std::move(job));
       uint64_t delay_ns = IoDelay(timing.read_min_ns, timing.read_max_ns);
       if (reads_hang_until_ns > scheduler_->now_ns()) delay_ns += reads_hang_until_ns - scheduler_->now_ns();
+      last_hung_read_ends_ns = std::max(last_hung_read_ends_ns, reads_hang_until_ns);
       const bool stalls = timing.read_stall_ppm != 0 && random_.Chance(timing.read_stall_ppm);
       if (stalls) {
         delay_ns += random_.Between(50, 3000) * kMillisecond;
