@@ -143,8 +143,8 @@ TEST_F(Promises, AReportThatASnapshotDelaysIsNoFailure) {
   survey_.members[0].error = "it sent no report over its peer connection in time";
   AddMetric(2, "etcd_network_active_peers{Local=\"3\",Remote=\"1\"} 1");
   EXPECT_EQ(ListCauses(), "member_down a");
-  AddMetric(2, "etcd_network_snapshot_receive_inflights_total{From=\"1\"} 1");
-  EXPECT_EQ(ListCauses(), "");
+  AddMetric(2, "etcd_network_snapshot_receive_inflights_total{From=\"1\"} 1\nkeyway_snapshot_phase 1");
+  EXPECT_EQ(ListCauses(), "member_lagging c");
 }
 
 TEST_F(Promises, ALateReportLeavesTheConfigurationUnchecked) {

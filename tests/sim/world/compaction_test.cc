@@ -115,7 +115,7 @@ TEST_F(ManyVersions, AreCompactedInBoundedBatches) {
 
   // 6 keys live and `last`; of the others nothing is left.
   EXPECT_EQ(pairs - store().pairs(), 120u);
-  EXPECT_EQ(store().TakeLargestWrite(), kOpsPerCall + 3);  // And the key count, format and applied point.
+  EXPECT_EQ(store().TakeLargestWrite(), kOpsPerCall + 4);  // And the sizes, key count, format and applied point.
   EXPECT_GE(cluster_->node(0).calls(Call::kStoreWrite) - writes, 120 / kOpsPerCall);
 }
 

@@ -45,7 +45,7 @@ class Writer {
   static uint64_t BoundPages(uint64_t item_count, uint64_t key_bytes, uint64_t all_value_bytes) {
     const uint64_t bytes = item_count * (kElementBytes + key_bytes) + all_value_bytes;
     const uint64_t fanout = (kPageBytes - kHeadBytes) / (kElementBytes + key_bytes) - kKeptChildren;
-    uint64_t nodes = bytes / (kLeafBytes - kHeadBytes) + 1;
+    uint64_t nodes = std::min(item_count, bytes / (kLeafBytes - kHeadBytes)) + 1;
     uint64_t pages = (bytes + nodes * (kHeadBytes + kPageBytes - 1)) / kPageBytes;
     while (nodes > 1) {
       nodes = nodes / fanout + 1;
