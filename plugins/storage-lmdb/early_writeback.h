@@ -19,6 +19,7 @@ class EarlyWriteback {
       : thread_([file](const std::stop_token& stop) {
           while (!stop.stop_requested()) {
             ::sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WRITE);
+            // LMDB does not report the progress of a commit, so this thread polls.
             std::this_thread::sleep_for(std::chrono::microseconds(500));
           }
         }) {}

@@ -185,7 +185,7 @@ std::string_view Watcher::CheckEvent(std::string_view event) {
       is_delete ? model_->states[kind][*number].delete_planned_ns
                 : objects.CheckValue(kind, *number, previous.version + 1, record.value);
   if (!planned_ns) return "a wrong value";
-  if (*planned_ns == 0) return "a change that nobody planned";
+  if (*planned_ns == 0) return "an unexpected change";
   revision_ = record.mod_revision;
   mod_revisions_[*number] = is_delete ? -revision_ : revision_;
   const uint64_t lag_us = MicrosecondsSince(*planned_ns);
