@@ -2,6 +2,7 @@
 """The clusters and clients of one row, and the actions of its operator."""
 
 import contextlib
+import json
 import os
 import re
 import shlex
@@ -79,7 +80,14 @@ class Scene(contextlib.ExitStack):
             self.make_cluster(size, **options)
         self.cluster.start()
         self.wait_until_healthy()
+        # A member that joins serves before it has published its URL, by which `doctor` recognizes it after a fault.
+        wait_until("all members have published their client URLs", self.has_published_urls, LIMIT_S)
         return self.cluster
+
+    def has_published_urls(self) -> bool:
+        members = json.loads(self.run_ctl("member", "list", "-w", "json"))["members"]
+        published = {member.get("name") for member in members if member.get("clientURLs")}
+        return published >= {node.name for node in self.cluster}
 
     @property
     def flags(self) -> list[str]:
