@@ -59,6 +59,7 @@ constexpr int64_t kRevisionMax = int64_t{1} << 62;
 constexpr uint64_t kEndedLeaseTtlS = 60;
 
 // The launcher sets this variable when it adopts etcd's data. It has the last numbers of the head, separated by spaces.
+// The standard input then has further items for keywayd.
 const char* GetAdoptedIds() { return std::getenv("KEYWAY_INTERNAL_ADOPTED_IDS"); }
 
 constexpr uint64_t kProgressStepBytes = 1 << 20;
@@ -113,6 +114,7 @@ class Sender {
     });
     if (error.empty()) error = state->FinishChecksum();
     on_progress_("restoring", sent_bytes, sent_bytes);
+    if (error.empty() && GetAdoptedIds() != nullptr) error = ForwardInput();
     if (error.empty()) Send(Item('e'));
     keywayd_->Flush();
     return error;
@@ -126,6 +128,13 @@ class Sender {
                   keywayd_->Write(front) && keywayd_->Write(back);
   }
   void Send(const Item& item) { SendParts(item.bytes(), ""); }
+  // Returns an error text.
+  std::string ForwardInput() {
+    char buffer[BUFSIZ];
+    while (const size_t size = std::fread(buffer, 1, sizeof buffer, stdin))
+      is_reading_ = is_reading_ && keywayd_->Write({buffer, size});
+    return std::ferror(stdin) != 0 ? "cannot read the entries of etcd's WAL from the launcher" : "";
+  }
   // This avoids Item, which would allocate and copy for each record.
   void SendRecord(const BackupRecord& record) {
     const std::string_view bytes = record.is_tombstone ? record.key : record.value;
