@@ -23,6 +23,8 @@ DIFFERENTIAL_SOURCES = paths.ROOT / "tests" / "compat" / "differential"
 FAULT_LOAD_SOURCES = paths.ROOT / "tests" / "compat" / "fault_load"
 OLD_GO_SOURCES = paths.ROOT / "tests" / "compat" / "go_old"
 ETCD_3_5_SOURCES = paths.ROOT / "tests" / "compat" / "etcd_3_5"
+ETCD_3_5_16_SOURCES = paths.ROOT / "tests" / "compat" / "etcd_3_5_16"
+ETCD_3_6_SOURCES = paths.ROOT / "tests" / "compat" / "etcd_3_6"
 NODE_SOURCES = paths.ROOT / "tests" / "compat" / "node"
 OPENID_SOURCES = paths.ROOT / "tests" / "compat" / "openid"
 JAVA_SOURCES = paths.ROOT / "tests" / "compat" / "java"
@@ -139,6 +141,17 @@ def etcd():
 @functools.cache
 def etcd_3_5():
     return go_build("etcd-3.5", "go.etcd.io/etcd/server/v3", ETCD_3_5_SOURCES)
+
+
+@functools.cache
+def etcd_3_5_16():
+    """This release can keep removed members and former peer URLs in its database."""
+    return go_build("etcd-3.5.16", "go.etcd.io/etcd/server/v3", ETCD_3_5_16_SOURCES)
+
+
+@functools.cache
+def etcd_3_6():
+    return go_build("etcd-3.6", "go.etcd.io/etcd/server/v3", ETCD_3_6_SOURCES)
 
 
 @functools.cache
