@@ -7,7 +7,7 @@ from typing import Protocol
 
 import machine
 from results import Figures
-from task_meter import FREE_BYTES_MIN, TaskMeter, sum_file_bytes
+from task_meter import FREE_BYTES_MIN, TaskMeter, choose_limit_s, sum_file_bytes
 
 from harness.client import rpc
 from harness.cluster import Cluster, Node, add_member, wait_until
@@ -65,8 +65,7 @@ class OperatedStore:
         return [f"--endpoints={self.member.client_url}", *(files.ctl_arguments() if files else [])]
 
     def make_meter(self) -> TaskMeter:
-        """The time limit only ends a task that hangs."""
-        return TaskMeter(self.member, limit_s=300 + 0.06 * self.megabytes, settle=self.traffic.settle)
+        return TaskMeter(self.member, choose_limit_s(self.megabytes), settle=self.traffic.settle)
 
     def has_space_for_copy(self) -> bool:
         needed = 1.25 * sum_file_bytes(self.member.data_dir) + FREE_BYTES_MIN

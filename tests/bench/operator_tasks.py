@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The groups `operator` and `large`: an operator's tasks, one after another, on one member that has clients.
 
-To add a task, write a function that enters the meter for its timed part, and list it in TASKS.
+To add a task, write a function that enters the meter for its timed part, and list it in STORE_TASKS.
 """
 
 import dataclasses
@@ -9,12 +9,13 @@ import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 
+import adoption_task
 import backup_tasks
 import member_tasks
 from kubernetes_traffic import KubernetesTraffic
 from light_traffic import VALUES_PER_MEGABYTE, LightTraffic, write_values
 from operated_store import OperatedStore, Traffic
-from results import TaskResult
+from results import Figures, TaskResult
 from servers import RUN_ERRORS, make_cluster
 from task_meter import TaskMeter
 
@@ -84,7 +85,18 @@ class Task:
         return (self.is_in_etcd or server != "etcd") and (nodes > 0 or not self.needs_kubernetes)
 
 
-TASKS = {
+@dataclasses.dataclass(frozen=True)
+class ClusterTask:
+    """It makes its own cluster of the given size in megabytes, and has no traffic. It adds its figures as it goes."""
+
+    title: str
+    measure: Callable[[int, Figures], None]
+
+    def applies_to(self, server: str, nodes: int) -> bool:
+        return server == "keyway" and nodes == 0
+
+
+STORE_TASKS = {
     "api-servers": Task("Restart all API servers", measure_api_servers, needs_kubernetes=True),
     "backup": Task("Backup", backup_tasks.measure_backup),
     "restore": Task("Restore", backup_tasks.measure_restore),
@@ -99,6 +111,8 @@ TASKS = {
     "restart": Task("Restart", measure_restart),
     "rewind": Task("Rewind of a prefix", measure_rewind, is_in_etcd=False),
 }
+CLUSTER_TASKS = {"adoption": ClusterTask("Adoption of three etcd members", adoption_task.measure_adoption)}
+TASKS: dict[str, Task | ClusterTask] = {**STORE_TASKS, **CLUSTER_TASKS}
 
 
 def prepare_task(store: OperatedStore, task: Task) -> None:
@@ -115,8 +129,8 @@ def run_task(store: OperatedStore, name: str) -> TaskResult:
     """A failure is a result, with the figures up to that point."""
     meter, errors = store.make_meter(), []
     try:
-        prepare_task(store, TASKS[name])
-        TASKS[name].measure(store, meter)
+        prepare_task(store, STORE_TASKS[name])
+        STORE_TASKS[name].measure(store, meter)
     except RUN_ERRORS as error:
         errors.append(error)
         if store.learner is not None:
@@ -129,6 +143,15 @@ def run_task(store: OperatedStore, name: str) -> TaskResult:
     return TaskResult(name, meter.figures, "; ".join(str(error) or repr(error) for error in errors))
 
 
+def run_cluster_task(name: str, megabytes: int) -> TaskResult:
+    figures: Figures = {}
+    try:
+        CLUSTER_TASKS[name].measure(megabytes, figures)
+    except RUN_ERRORS as error:
+        return TaskResult(name, figures, str(error) or repr(error))
+    return TaskResult(name, figures)
+
+
 def make_operated_cluster(server: str, tasks: Sequence[str], megabytes: int, has_tls: bool) -> Cluster:
     quota_bytes = max(2 << 30, 4 * megabytes * 10**6)
     cluster = make_cluster(server, 1, suffix="-operator", tls=str(int(has_tls)), quota_bytes=quota_bytes)
@@ -138,11 +161,8 @@ def make_operated_cluster(server: str, tasks: Sequence[str], megabytes: int, has
     return cluster
 
 
-def measure_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: int) -> Iterator[TaskResult]:
+def run_store_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: int) -> Iterator[TaskResult]:
     """Fills one store for all tasks. The traffic is light if `nodes` is 0, and otherwise Kubernetes' with TLS."""
-    tasks = [name for name in tasks if TASKS[name].applies_to(server, nodes)]
-    if not tasks:
-        return
     with make_operated_cluster(server, tasks, megabytes, has_tls=nodes > 0) as cluster:
         member = cluster.start().one
         traffic: Traffic = (
@@ -164,3 +184,11 @@ def measure_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: int)
         finally:
             traffic.stop()
             store.delete_backup()
+
+
+def measure_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: int) -> Iterator[TaskResult]:
+    """A task with its own cluster runs when the shared store is deleted, which saves disk space."""
+    tasks = [name for name in tasks if TASKS[name].applies_to(server, nodes)]
+    if store_tasks := [name for name in tasks if name in STORE_TASKS]:
+        yield from run_store_tasks(server, store_tasks, megabytes, nodes)
+    yield from (run_cluster_task(name, megabytes) for name in tasks if name in CLUSTER_TASKS)

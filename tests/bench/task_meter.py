@@ -24,6 +24,11 @@ POLL_S = 0.02
 SAMPLE_S = 0.1
 
 
+def choose_limit_s(megabytes: int) -> float:
+    """The time limit only ends a task that hangs."""
+    return 300 + 0.06 * megabytes
+
+
 class TaskMeter:
     """A context manager around the timed part of a task. Preparations can use its waits without entering it.
 

@@ -29,6 +29,8 @@ NOTES = {
     "restore": "after the restore of {backup_mib} MiB, the member started in {first_read_s} s.",
     "new-member": "the new member had installed its snapshot after {installed_s} s.",
     "returning-member": "the returning member had installed its snapshot after {installed_s} s.",
+    "adoption": "etcd's stop took {stop_s} s of the adoption, whose target is {target_s} s. "
+    "All members served after {all_serving_s} s.",
 }
 
 

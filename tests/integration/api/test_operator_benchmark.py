@@ -4,10 +4,11 @@
 import dataclasses
 import sys
 import time
+from collections.abc import Callable
 
 import pytest
 
-from harness import paths
+from harness import paths, peers
 
 sys.path.insert(0, str(paths.ROOT / "tests/bench"))
 
@@ -15,14 +16,14 @@ import operator_tasks  # noqa: E402
 from groups import GROUPS  # noqa: E402
 from light_traffic import PUTS_PER_SECOND  # noqa: E402
 from operated_store import OperatedStore  # noqa: E402
-from operator_tasks import TASKS, measure_tasks  # noqa: E402
+from operator_tasks import STORE_TASKS, measure_tasks  # noqa: E402
 from task_meter import TaskMeter  # noqa: E402
 
 
 @pytest.mark.slow
 def test_every_task_has_figures_beside_light_traffic() -> None:
     has_rocksdb = not any("rocksdb" in name.lower() for name in paths.read_left_out())
-    tasks = [name for name in TASKS if has_rocksdb or name != "engine-change"]
+    tasks = [name for name in STORE_TASKS if has_rocksdb or name != "engine-change"]
 
     results = list(measure_tasks("keyway", tasks, megabytes=2, nodes=0))
 
@@ -42,6 +43,17 @@ def test_the_tasks_of_a_large_store_run_beside_kubernetes_traffic() -> None:
     assert all(one.figures["writes"] > 0 for one in results), results
 
 
+@pytest.mark.release
+def test_the_adoption_reports_its_downtime(need: Callable[..., object]) -> None:
+    need(peers.etcd)
+
+    [result] = measure_tasks("keyway", ["adoption"], megabytes=2, nodes=0)
+
+    assert not result.failure
+    assert 0 < result.figures["stop_s"] < result.figures["seconds"] <= result.figures["all_serving_s"]
+    assert not list(paths.WORK.glob("bench-etcd*"))
+
+
 @pytest.mark.slow
 def test_a_stall_counts_for_every_put_and_a_failure_ends_only_its_task(
     monkeypatch: pytest.MonkeyPatch,
@@ -57,7 +69,7 @@ def test_a_stall_counts_for_every_put_and_a_failure_ends_only_its_task(
         raise RuntimeError("a planned failure")
 
     for name, measure in (("hash", stall), ("compaction", crash)):
-        monkeypatch.setitem(TASKS, name, dataclasses.replace(TASKS[name], measure=measure))
+        monkeypatch.setitem(STORE_TASKS, name, dataclasses.replace(STORE_TASKS[name], measure=measure))
     monkeypatch.setattr(operator_tasks.OperatedStore, "has_space_for_copy", lambda _: False)
 
     stalled, crashed, restored = measure_tasks(
