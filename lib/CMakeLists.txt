@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
+add_subdirectory(etcd_codec)
 add_subdirectory(etcd_file)
 keyway_component(backup NAME "The backup library" NEEDS openssl curl expat zstd json)
 add_subdirectory(console)

@@ -12,7 +12,7 @@ keyway_plugin(NAME api-etcd
   etcd_version.cc server_metrics.cc
   calls/account.cc calls/identity_question.cc calls/methods.cc calls/refusals.cc calls/token.cc calls/token_monitor.cc
   calls/redirect_pacer.cc calls/watch_stream.cc
-  codec/decode.cc codec/encode.cc codec/errors.cc
+  codec/encode.cc codec/errors.cc
   gateway/gateway.cc gateway/gateway_metadata.cc gateway/json_messages.cc gateway/json_request.cc
   gateway/json_scalars.cc gateway/json_transcoder.cc gateway/local_client.cc gateway/translation.cc calls/worker_thread.cc
   http1/http1.cc http1/http_routes.cc http1/websocket.cc
@@ -26,7 +26,7 @@ keyway_plugin(NAME api-etcd
   rpcs/reflection.cc rpcs/rpc_auth.cc rpcs/rpc_browse.cc rpcs/rpc_failover.cc rpcs/rpc_inspect.cc rpcs/rpc_limits.cc
   rpcs/rpc_quotas.cc rpcs/rpc_records.cc rpcs/rpc_settings.cc rpcs/rpc_times.cc rpcs/rpc_top.cc rpcs/rpc_upgrade.cc
   sockets/endpoints.cc sockets/listener.cc
-  LIBS keyway_limits keyway_release keyway_text keyway_tls_socket keyway_doctor keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
+  LIBS keyway_limits keyway_release keyway_text keyway_tls_socket keyway_doctor keyway_etcd_codec keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
        OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY} absl::btree absl::hash
        nlohmann_json::nlohmann_json)
 

@@ -124,8 +124,6 @@ inline constexpr size_t kCatchUpBytes = 4 << 20;
 // For each watch of a stream, the least time between two questions for their progress.
 inline constexpr uint64_t kProgressNsPerWatch = 2000;
 inline constexpr size_t kKeepAlivesInFlightMax = 1024;
-inline constexpr uint32_t kTxnDepthMax = 256;
-inline constexpr uint32_t kTxnElementsMax = 1 << 16;
 inline constexpr size_t kFlatResponseBytesMax = 32 << 10;
 inline constexpr size_t kBufferKeepBytes = 16 << 10;
 

@@ -199,7 +199,7 @@ CHECKS = {"kernel": check_kernel, "host": check_host,
 
 def resolve(root, name):
     """Returns the path of a header of lib/, which its users include by a shorter name. The kernel may use lib/release."""
-    for folder in ("lib", "lib/etcd_file", "lib/release"):
+    for folder in ("lib", "lib/etcd_codec", "lib/etcd_file", "lib/release"):
         if (root / folder / name).is_file():
             return f"{folder}/{name}"
     return name

@@ -24,7 +24,8 @@ endfunction()
 
 keyway_fuzzer(http1 SOURCES plugins/api-etcd/http1/http1.cc LIBS keyway_etcd_messages keyway_etcd_descriptors)
 keyway_fuzzer(websocket SOURCES plugins/api-etcd/http1/websocket.cc LIBS OpenSSL::Crypto)
-keyway_fuzzer(protobuf SOURCES plugins/api-etcd/codec/decode.cc LIBS keyway_etcd_messages)
+keyway_fuzzer(protobuf SOURCES lib/etcd_codec/codec/decode.cc LIBS keyway_etcd_messages)
+target_include_directories(fuzz-protobuf PRIVATE ${CMAKE_SOURCE_DIR}/lib/etcd_codec)
 keyway_fuzzer(peer_frames SOURCES plugins/transport-tcp/wire.cc plugins/transport-tcp/compression.cc
   plugins/transport-grpc/wire.cc kernel/raft/wire.cc
   kernel/replica/peers/peer_wire.cc kernel/member/member_coding.cc kernel/state/proposal.cc kernel/base/bytes.cc kernel/base/reply.cc

@@ -5,8 +5,8 @@
 
 #include <algorithm>
 
+#include "codec/decode.h"
 #include "etcd/rpc.pb.h"
-#include "plugins/api-etcd/codec/decode.h"
 #include "target.h"
 
 namespace keyway::fuzz {

@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "options.h"
 #include "codec/wire.h"
 
 namespace keyway::api_etcd {

@@ -9,6 +9,9 @@
 
 namespace keyway::api_etcd {
 
+inline constexpr uint32_t kTxnDepthMax = 256;
+inline constexpr uint32_t kTxnElementsMax = 1 << 16;
+
 enum class Decoded { kOk, kMalformed, kTooManyOps };
 
 struct RangeInfo {
