@@ -29,8 +29,8 @@ keyway_host_library(keyway_common COLD FOLDER common
           store_engine.cc
   LIBS keyway_layout keyway_plugin_host keyway_resources keyway_system)
 keyway_host_library(keyway_offline LIGHT FOLDER offline
-  SOURCES bulk_load.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc
-  LIBS keyway_core)
+  SOURCES bulk_load.cc etcd_replay.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc
+  LIBS keyway_core keyway_etcd_codec keyway_etcd_file absl::status)
 keyway_host_library(keyway_data COLD FOLDER data
   SOURCES auto_restore.cc data_directory.cc data_swap.cc directory_files.cc export.cc force_new_cluster.cc
           master_keys.cc recover.cc restore.cc set_aside_data.cc unused_data.cc
@@ -70,7 +70,7 @@ keyway_test(NAME plugin_host_test
           plugins/plugin_set_test.cc
   LIBS keyway_plugin_host keyway_fixtures check-host_static)
 keyway_test(NAME offline_test
-  SOURCES offline/offline_recovery_test.cc offline/state_import_test.cc offline/store_format_test.cc
+  SOURCES offline/etcd_replay_test.cc offline/offline_recovery_test.cc offline/state_import_test.cc offline/store_format_test.cc
   LIBS keyway_offline)
 keyway_test(NAME host_test
   SOURCES admission/delay_queues_test.cc admission/key_accesses_test.cc

@@ -2,6 +2,7 @@
 #include "host/offline/state_import.h"
 
 #include <algorithm>
+#include <span>
 #include <utility>
 
 #include "kernel/base/limits.h"
@@ -11,6 +12,7 @@
 #include "kernel/replica/recovery.h"
 #include "kernel/replica/settings.h"
 #include "kernel/state/state.h"
+#include "keyway/crc32c.h"
 
 namespace keyway::core {
 namespace {
@@ -34,9 +36,13 @@ bool PromisesAuth(const CoreConfig& config) {
   return !config.policy.start.restore_incarnations.empty() && config.policy.start.root_secret.has_value();
 }
 
+// As for a client's grant, the minimum is one and a half election timeouts.
+int64_t ComputeLeaseTtlMinSeconds(const CoreConfig& config) {
+  return (static_cast<int64_t>(config.election_ticks * 3 / 2 * config.tick_ms) + 999) / 1000;
+}
+
 // Returns the `configured` members with the IDs and roles that they had in etcd, or no members if `ids` does not fit.
-Membership KeepEtcdIds(const CoreConfig& config, const Membership& configured, Reader* ids) {
-  const uint64_t cluster_id = ids->Varint();
+Membership KeepEtcdIds(const CoreConfig& config, const Membership& configured, uint64_t cluster_id, Reader* ids) {
   Membership members;
   for (const InitialMember& initial : config.initial_members) {
     Member member = *configured.FindByName(initial.name);
@@ -96,6 +102,13 @@ bool StateImport::Take(std::string_view item, std::string* error) {
     case 't':
       is_sound = TakeRecord(&reader, kind == 't');
       break;
+    case 'a':
+      is_sound = replay_.has_value();
+      if (is_sound) replay_->RaiseNoSpace(reader.Varint());
+      break;
+    case 'w':
+      if (replay_.has_value()) return TakeEtcdRequest(&reader, error);
+      break;
     case 'e':
       return Finish(error);
     default:
@@ -139,7 +152,14 @@ bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
   const auto& incarnations = config.policy.start.restore_incarnations;
   if (is_named && !incarnations.empty())
     members_ = PlanMembership(config, incarnations).value_or(Membership());
-  if (is_named && !adopted_ids->empty()) members_ = KeepEtcdIds(config, members_, adopted_ids);
+  applied_.term = kTerm;
+  if (is_named && !adopted_ids->empty()) {
+    const uint64_t cluster_id = adopted_ids->Varint();
+    // Clients such as Patroni reject a term that goes back under the same cluster ID.
+    applied_.term = std::max(adopted_ids->Varint(), kTerm);
+    members_ = KeepEtcdIds(config, members_, cluster_id, adopted_ids);
+    replay_.emplace(ComputeLeaseTtlMinSeconds(config));
+  }
   members_.RaiseVersion(static_cast<uint32_t>(cluster_version_));
   applied_.cluster_version = members_.version();
   const Member* own = is_named ? members_.FindByName(config.name) : nullptr;
@@ -149,7 +169,6 @@ bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
     return false;
   }
   applied_.index = kIndex;
-  applied_.term = kTerm;
   self_->identity = {members_.cluster_id(), own->id,
                      own->incarnation != 0 ? own->incarnation : self_->random() | 1};
   return true;
@@ -233,13 +252,27 @@ bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {
   digest_.Add(revision);
   batch_.PutRecord(revision, record);
   last_ = revision;
+  if (replay_.has_value()) replay_->NoteKey(fields.key, fields.lease);
   return true;
+}
+
+bool StateImport::TakeEtcdRequest(Reader* reader, std::string* error) {
+  if (!std::exchange(has_requests_, true)) KW_CHECK(replay_->RestoreUserItem(0, auth::Encode(users_)));
+  const uint64_t index = reader->Varint();
+  const absl::Status status = replay_->Add(reader->Bytes());
+  if (status.ok()) return true;
+  *error = "entry " + std::to_string(index) + " of etcd's WAL is " + std::string(status.message()) +
+           ", and Keyway cannot apply it. Start etcd on all members, wait until it is healthy, stop it with "
+           "SIGTERM, and start Keyway again";
+  return false;
 }
 
 void StateImport::Put(Table table, uint64_t id, std::string_view value) {
   char key[8];
   WriteBigEndian64(key, id);
   if (table != kTableMembers) digest_.Add(table, {key, 8}, value);
+  // The value has just been encoded, so it is well-formed.
+  if (table == kTableUsers && replay_.has_value()) (void)replay_->RestoreUserItem(id, value);
   batch_.Put(table, {key, 8}, SharedBytes::Copy(value));
 }
 
@@ -260,16 +293,26 @@ bool StateImport::Finish(std::string* error) {
   for (const auto& [id, member] : members_.members()) Put(kTableMembers, id, EncodeMember(member));
   applied_.members = State::DigestOfMembers(members_);
   applied_.digest = digest_.value() + applied_.members;
-  if (!Write(error) || !log_.Reset(applied_.index, applied_.term, error) ||
-      !log_.Append({}, {.term = applied_.term, .vote = 0, .commit = applied_.index}, error)) {
-    return false;
-  }
+  if (!Write(error) || !WriteLog(error)) return false;
   batch_.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(self_->identity)));
   batch_.Put(kTableMeta, kMetaBootstrappedWith, SharedBytes::Copy(EncodeFormat(self_->supported_version)));
   PutApplied(applied_, &batch_);
   batch_.Delete(kTableMeta, kMetaRestoring);
   is_done_ = Write(error);
   return is_done_;
+}
+
+bool StateImport::WriteLog(std::string* error) {
+  uint64_t index = applied_.index;
+  if (!log_.Reset(index, applied_.term, error)) return false;
+  for (const std::string& data : replay_.has_value() ? std::span(replay_->entries()) : std::span<const std::string>()) {
+    const raft::Entry entry = {.index = ++index,
+                               .term = applied_.term,
+                               .crc32c = kw_crc32c(0, data.data(), data.size()),
+                               .data = SharedBytes::Copy(data)};
+    if (!log_.Append({entry}, {.term = applied_.term, .vote = 0, .commit = applied_.index}, error)) return false;
+  }
+  return log_.Append({}, {.term = applied_.term, .vote = 0, .commit = index}, error);
 }
 
 bool StateImport::Write(std::string* error) { return engine_->WriteNow(TakeBatch(), error); }

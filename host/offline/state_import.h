@@ -7,13 +7,16 @@
 //
 //   h head       its name | revision | compacted revision | 1 if users are enabled | revision of the users |
 //                cluster version, if the backup has one | revision before a bump, if the sender knows it |
-//                for an adopted etcd: its cluster ID, and for each configured member: its ID | 1 if it is a learner
+//                for an adopted etcd: its cluster ID | its Raft term, and for each configured member: its ID |
+//                1 if it is a learner
 //   l lease      id | granted ttl in seconds | what is left of it, 0: all
 //   u user       name | secret | 1 if it has no password | count of roles, each
 //   r role       name | count of permissions, each: kind | key | end
 //   c rule       kind | name | value
 //   k version    revision | sub | mvccpb.KeyValue
 //   t tombstone  revision | sub | key
+//   a alarm      member with a NOSPACE alarm                  Only an adopted etcd has these two kinds, after its records.
+//   w request    index in etcd's WAL | InternalRaftRequest    The requests become committed log entries.
 //   e end
 //
 // The head comes first, versions and tombstones ascend. The cluster's id comes from the backup's name, too: who was
@@ -24,10 +27,12 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 
+#include "host/offline/etcd_replay.h"
 #include "kernel/auth/coding.h"
 #include "kernel/base/coding.h"
 #include "kernel/engine/engine.h"
@@ -65,6 +70,8 @@ class StateImport {
   bool TakeRule(Reader* reader);
   void PutRule(const kw_rule& rule);
   bool TakeRecord(Reader* reader, bool is_tombstone);
+  bool TakeEtcdRequest(Reader* reader, std::string* error);
+  bool WriteLog(std::string* error);
   void Put(Table table, uint64_t id, std::string_view value);
   bool FoundCluster(Reader* adopted_ids, std::string* error);
   bool Finish(std::string* error);
@@ -85,6 +92,8 @@ class StateImport {
   mvcc::Revision last_;  // Of the records.
   StateDigest digest_;   // Of all but the members.
   StoreBatch batch_;
+  std::optional<EtcdReplay> replay_;  // It exists only for an adopted etcd.
+  bool has_requests_ = false;
   bool is_done_ = false;
 };
 

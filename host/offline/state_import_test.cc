@@ -125,6 +125,27 @@ TEST_F(StateImportTest, AllMembersRecordTheSameForkOfTheBackupsHistory) {
   EXPECT_EQ(FindLastSharedRevision(history, 7), 9);
 }
 
+TEST_F(StateImportTest, AnAdoptedEtcdKeepsItsTermAndItsRequestsAreCommittedEntries) {
+  std::string head = Head("b", 9, 4);
+  // The cluster version, the revision, etcd's cluster ID and term, and two voters.
+  for (const uint64_t number : std::initializer_list<uint64_t>{kClusterVersionNewest, 9, 77, 12, 1, 0, 2, 0})
+    PutVarint(&head, number);
+  const std::string compaction = "\x3a\x02\x08\x05";
+  const std::unique_ptr<TestMember> member = New("a");
+  Recovered found;
+
+  ASSERT_EQ(Import(member.get(), {head, Root(), Item('w', {31}, compaction), "e"}), "");
+  ASSERT_EQ(Start(member.get(), &found), "");
+
+  EXPECT_EQ(member->self.identity.cluster_id, 77U);
+  EXPECT_EQ(found.log.hard_state.term, 12U);
+  ASSERT_EQ(found.log.entries.size(), 1U);
+  EXPECT_EQ(found.log.hard_state.commit, found.log.entries[0].index);
+  EXPECT_EQ(ReadHistory(member->state, 0).front().kind, ForkKind::kRestore);
+  EXPECT_TRUE(Import(New("a").get(), {head, Item('w', {31}, "\x7a\x01x")}).starts_with("entry 31 of etcd's WAL is"));
+  EXPECT_NE(Import(New("a").get(), {Head("b", 9, 4), Item('w', {31}, compaction), "e"}), "");
+}
+
 // They would take each other for one cluster, and differ.
 TEST_F(StateImportTest, AnotherBackupIsAnotherCluster) {
   const std::unique_ptr<TestMember> members[] = {New("a"), New("b"), New("a")};

@@ -14,9 +14,12 @@ target_include_directories(keyway_etcd_flags PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 target_link_libraries(keyway_etcd_flags PUBLIC keyway_options keyway_release keyway_sdk keyway_go_syntax PkgConfig::KW_YAML OpenSSL::SSL OpenSSL::Crypto
                       ${KEYWAY_CARES_LIBRARY})
 
-add_library(keyway_etcd_adoption STATIC adoption/adoption.cc adoption/adoption_files.cc adoption/decision.cc
-            adoption/etcd_copy.cc adoption/exchange.cc)
-target_link_libraries(keyway_etcd_adoption PUBLIC keyway_etcd_flags keyway_etcd_file)
+add_library(keyway_etcd_adoption STATIC adoption/adoption.cc adoption/adoption_files.cc adoption/attempt.cc
+            adoption/check.cc adoption/decision.cc adoption/etcd_cluster.cc adoption/etcd_copy.cc adoption/exchange.cc
+            adoption/member_flags.cc adoption/obstacles.cc adoption/probe_server.cc adoption/running_members.cc)
+target_link_libraries(keyway_etcd_adoption PUBLIC keyway_etcd_flags keyway_etcd_file absl::time)
+# These use the SDK's network classes, some of which have the same names as the kernel's.
+set_source_files_properties(adoption/probe_server.cc adoption/running_members.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # Not called etcd itself, so that it can be installed beside the real one.
 add_executable(keyway-etcd main.cc container.cc)
@@ -29,4 +32,5 @@ add_custom_command(TARGET keyway-etcd POST_BUILD
 keyway_compile_quickly(keyway_etcd_flags keyway_etcd_adoption keyway-etcd)
 keyway_test(NAME etcd_flags_test SOURCES etcd_flags_test.cc settings_test.cc base_file_test.cc log_files_test.cc
             LIBS keyway_etcd_flags)
-keyway_test(NAME adoption_test SOURCES adoption/decision_test.cc adoption/files_test.cc LIBS keyway_etcd_adoption)
+keyway_test(NAME adoption_test SOURCES adoption/decision_test.cc adoption/etcd_copy_test.cc adoption/files_test.cc
+            LIBS keyway_etcd_adoption)

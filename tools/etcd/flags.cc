@@ -94,8 +94,9 @@ Failure ReadArguments(const std::vector<std::string>& arguments, Settings* out) 
     const size_t equals = text.find('=');
     const std::string_view name = text.substr(0, equals);
     if (name == "help" || name == "h") return out->wants_help = true, Failure{};
-    if (name == "print-config") {
-      out->wants_config = true;
+    if (name == "check-adoption" && equals != std::string_view::npos) return {2, "--check-adoption takes no value"};
+    if (name == "print-config" || name == "check-adoption") {
+      (name == "print-config" ? out->wants_config : out->wants_check) = true;
       continue;
     }
     const Flag* const flag = FindFlag(name);

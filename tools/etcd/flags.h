@@ -70,6 +70,7 @@ struct Settings {
   bool wants_help = false;
   bool wants_version = false;
   bool wants_config = false;  // --print-config
+  bool wants_check = false;   // --check-adoption
 
   // What was given, else etcd's default.
   std::string Value(std::string_view name) const;

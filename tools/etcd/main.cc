@@ -15,8 +15,10 @@
 #include <cstring>
 #include <ctime>
 #include <filesystem>
+#include <set>
 
 #include "adoption/adoption.h"
+#include "adoption/check.h"
 #include "base_file.h"
 #include "config.h"
 #include "container.h"
@@ -47,7 +49,7 @@ std::string FormatNow() {
 // Like etcd, this also logs a fatal line, because start scripts wait for one.
 int FailStart(const Settings& settings, const Failure& failure, const LogOutputs& log = {}) {
   log.Write("etcd (Keyway): " + failure.text + "\n");
-  if (settings.wants_config || settings.Value("log-format") == "console") return failure.exit_code;
+  if (settings.wants_config || settings.wants_check || settings.Value("log-format") == "console") return failure.exit_code;
   log.Write(R"({"level":"fatal","ts":")" + FormatNow() + R"(","caller":"etcd","msg":"the server failed","error":)" +
             Quoted(failure.text) + "}\n");
   return failure.exit_code;
@@ -59,6 +61,14 @@ void Warn(const std::string& text, bool is_json, const LogOutputs& log) {
   // A string of TOML is one of JSON, too.
   log.Write(R"({"level":"warn","ts":")" + FormatNow() + R"(","caller":"etcd","msg":"etcd_flag","hint":)" +
             Quoted(text) + "}\n");
+}
+
+// An adoption prints the warnings before it waits, and the start that follows finds them again.
+void WarnOnce(const std::vector<std::string>& texts, const Plan& plan, const LogOutputs& log) {
+  static std::set<std::string> printed;
+  for (const std::string& text : texts) {
+    if (printed.insert(text).second) Warn(text, plan.log_format == "json", log);
+  }
 }
 
 std::string DescribeOption(const Flag& flag) {
@@ -79,7 +89,9 @@ void PrintHelp() {
       "Runs a Keyway node that is configured with etcd's flags, environment variables (ETCD_NAME for --name) "
       "or\n"
       "configuration file. Each flag is listed with etcd's default.\n"
-      "  --print-config\n    Prints the equivalent keyway.toml, checks the base file, and exits.\n");
+      "  --print-config\n    Prints the equivalent keyway.toml, checks the base file, and exits.\n"
+      "  --check-adoption\n    Reports the obstacles to --adopt-etcd-data and the expected downtime, and exits. It runs beside\n"
+      "    etcd, with etcd's flags, and changes nothing.\n");
   for (const Flag& flag : AllFlags()) {
     if (IsRemoved(flag.name)) continue;
     std::string text(flag.text);
@@ -154,6 +166,11 @@ ConfigReview ReviewConfig(const Plan& plan, const std::string& path) {
   return review;
 }
 
+std::string DescribeRejection(const ConfigReview& review) {
+  return "keywayd rejects the configuration that these flags produce (--print-config shows it):\n" +
+         std::string(TrimSpace(review.report));
+}
+
 // Finds a mistake before a new member registers anywhere. An existing member is stopped only by a mistake in its base,
 // because the check also requires files that only a first start reads.
 Failure CheckConfig(const Plan& plan, const DataDir& data_dir) {
@@ -161,9 +178,7 @@ Failure CheckConfig(const Plan& plan, const DataDir& data_dir) {
   if (!is_new && plan.base_lines.empty()) return {};
   const ConfigReview review = ReviewConfig(plan, data_dir.ConfigPath());
   if (!is_new && !review.has_base_error) return {};
-  return {review.exit_code,
-          "keywayd rejects the configuration that these flags produce (--print-config shows it):\n" +
-              std::string(TrimSpace(review.report))};
+  return {review.exit_code, DescribeRejection(review)};
 }
 
 // As in etcd, a new log file follows the user's umask unless it is rotated.
@@ -197,8 +212,9 @@ Failure AskDiscoveryService(Settings settings, const Outside& outside, const Log
 std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* settings, DataDir* data_dir, LogOutputs* log) {
   const std::string path = DataDirOf(*settings);
   if (!data_dir->Claim()) return path + ": locked: another process uses this directory. Stop that process first";
-  const auto prepare = [&](const Plan& plan, const DataDir& attempt_dir) {
-    const std::string error = OpenLog(plan, user_umask, log, &settings->warnings);
+  const auto prepare = [&](const Plan& plan, const DataDir& attempt_dir, std::vector<std::string> warnings) {
+    const std::string error = OpenLog(plan, user_umask, log, &warnings);
+    WarnOnce(warnings, plan, *log);
     return error.empty() ? CheckConfig(plan, attempt_dir) : Failure{1, error};
   };
   const absl::Status adopted = AdoptEtcdData(*settings, outside, *data_dir, prepare, *log);
@@ -217,7 +233,7 @@ Failure PrepareStart(const Settings& settings, const Outside& outside, mode_t us
   if (failure.exit_code == 0) failure = CheckConfig(*plan, *data_dir);
   if (failure.exit_code == 0) failure = failure_of(OpenLog(*plan, user_umask, log, &warnings));
   if (failure.exit_code != 0) return failure;
-  for (const std::string& text : warnings) Warn(text, plan->log_format == "json", *log);
+  WarnOnce(warnings, *plan, *log);
   if (plan->needs_discovery_service) {
     data_dir->Rollback();  // The wait has no limit, and may be interrupted.
     failure = AskDiscoveryService(settings, outside, *log, plan);
@@ -276,6 +292,12 @@ int Main(int argc, char** argv) {
   Outside outside = {[](const Settings& all, const std::string&) { return DiscoverMembers(all); },
                      version == nullptr ? "" : version, data_dir.history(), DefaultRouteAddress()};
   outside.base = std::move(base);
+  if (settings.wants_check) {
+    return CheckAdoption(settings, outside, data_dir, [](const Plan& plan) {
+      const ConfigReview review = ReviewConfig(plan, "/proc/self/fd/0");
+      return review.exit_code == 0 ? "" : DescribeRejection(review);
+    });
+  }
   AliasFinder aliases;
   LogOutputs log;
   if (!settings.wants_config) {
@@ -283,7 +305,7 @@ int Main(int argc, char** argv) {
     if (!error.empty()) return FailStart(settings, {1, error}, log);
     outside.find_aliases = [&aliases](const std::string& url) { return aliases.Find(url); };
   }
-  if (const absl::Status status = ApplyAdoptedMembers(&settings); !status.ok()) {
+  if (const absl::Status status = ApplyAdoptedMembers(data_dir.history(), &settings); !status.ok()) {
     return FailStart(settings, {1, std::string(status.message())}, log);
   }
   Plan plan;

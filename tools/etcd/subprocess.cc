@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "keyway/spawn.hpp"
+#include "layout/disk_files.h"
 #include "layout/programs.h"
 
 namespace keyway::etcd_flags {
@@ -46,7 +47,8 @@ ProgramResult RunSibling(const std::string& program, std::vector<std::string> ar
   std::signal(SIGCHLD, SIG_DFL);  // An inherited SIG_IGN would discard the exit status.
   const int output = memfd_create("output", MFD_CLOEXEC), errors = memfd_create("errors", MFD_CLOEXEC);
   const int input_file = memfd_create("input", MFD_CLOEXEC);
-  int failure = output < 0 || errors < 0 || pwrite(input_file, input.data(), input.size(), 0) < 0 ? errno : 0;
+  const bool has_input = layout::WriteAll(input_file, input) && lseek(input_file, 0, SEEK_SET) == 0;
+  int failure = output < 0 || errors < 0 || !has_input ? errno : 0;
   fchmod(input_file, 0600);  // keywayd checks a file that the owner of the data can read as that user.
   pid_t pid = 0;
   if (failure == 0) {

@@ -110,7 +110,8 @@ constexpr Flag kFlags[] = {
      "Sets [compaction] history_kept (hours or a duration) or revisions_kept. 0 disables compaction."},
     {"auto-compaction-mode", kText, "periodic", kRule,
      "Selects the unit of --auto-compaction-retention: periodic or revision."},
-    {"v2-deprecation", kText, "write-only", kAnyway, "Keyway has no v2 store."},
+    {"v2-deprecation", kText, "write-only", kRule,
+     "With write-only-drop-data, an adoption accepts the loss of etcd's v2 keys. Keyway has no v2 store."},
     // Security.
     {"cert-file", kText, "", kRule, "Sets cert_file of auth-mtls: the certificate of the client port."},
     {"key-file", kText, "", kRule, "Sets key_file of auth-mtls."},

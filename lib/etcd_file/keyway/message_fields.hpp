@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <string_view>
 
@@ -29,5 +30,22 @@ bool VisitMessageFields(std::string_view message, const Visit& visit) {
   }
   return true;
 }
+
+// The last values of a small message's fields, by their numbers. An absent field is 0 or empty.
+struct MessageFields {
+  static constexpr size_t kFieldsMax = 18;
+
+  explicit MessageFields(std::string_view message) {
+    is_valid = VisitMessageFields(message, [this](uint32_t field, uint64_t number, std::string_view value) {
+      if (field == 0 || field >= kFieldsMax) return;
+      numbers[field] = number;
+      bytes[field] = value;
+    });
+  }
+
+  std::array<uint64_t, kFieldsMax> numbers = {};  // For a byte string, this is its length.
+  std::array<std::string_view, kFieldsMax> bytes = {};
+  bool is_valid = false;
+};
 
 }  // namespace keyway

@@ -5,10 +5,11 @@ import os
 import re
 import shutil
 import socket
+import subprocess
 
 import pytest
 
-from harness import auth, loadgen, peers
+from harness import auth, loadgen, paths, peers
 from harness.adoption import (
     LOGS_INFO,
     read_current_log,
@@ -19,10 +20,13 @@ from harness.adoption import (
     wait_all_ready,
 )
 from harness.backups import everything, hash_at, put_all
-from harness.client import rpc
-from harness.cluster import WAIT_S, add_member, wait_until
+from harness.client import grpc, rpc
+from harness.cluster import WAIT_S, add_member, free_port, wait_until
+from harness.console_api import send
 from harness.control_plane import on_keyway_by_itself  # noqa: F401
-from harness.ctl import ctl
+from harness.ctl import ctl, make_connection_flags
+from harness.doctor import diagnose
+from harness.launcher import KEYWAY_ETCD
 
 RELEASES = [
     pytest.param(peers.etcd, id="3.7"),
@@ -123,26 +127,132 @@ def test_one_member_keeps_everything_returns_and_switches_again(make_etcd, need)
     assert "permission denied" in auth.refusal(auth.put, node, token, b"other")
 
 
-def test_a_write_that_is_only_in_the_wal_is_refused_and_the_advice_works(make_etcd, tmp_path):
+def test_the_writes_and_users_that_are_only_in_the_wal_are_applied(make_etcd, tmp_path):
     node = make_etcd(1, f"--wal-dir={tmp_path}/wal").one
     node.stop()
     shutil.copy(node.data_dir / "member/snap/db", tmp_path)
-    revision = put_key(node.start(), b"late")
+    node.start().wait_ready()
+    put_all(node.client)
+    before, term = everything(node.client), node.client.status().raftTerm
+    node.client.Auth.AuthEnable(rpc.AuthEnableRequest())
+    token = auth.log_in(node, "alice", "alice's")
+    assert "permission denied" in auth.refusal(auth.put, node, token, b"other")
+    node.client.Auth.AuthDisable(rpc.AuthDisableRequest(), metadata=[("token", auth.log_in(node, "root", "root's"))])
     node.kill()
-    shutil.copy(
-        tmp_path / "db", node.data_dir / "member/snap"
-    )  # As if the kill came before the database's flush.
+    shutil.copy(tmp_path / "db", node.data_dir / "member/snap")  # As if the database had never been flushed.
 
-    check_refusal(start_keyway(node), "not stopped cleanly")
+    start_keyway(node).wait_ready()
 
-    assert {path.name for path in node.data_dir.iterdir()} == {"member", "adoption.json"}
-    for path in tmp_path.glob("wal/*.tmp"):
-        path.unlink()  # A failed start of etcd does this.
-    check_refusal(start_keyway(node), "not stopped cleanly")
-    start_program(node, peers.etcd()).wait_ready()
-    node.stop()
-    assert read_revision(start_keyway(node), b"late") == revision
+    assert everything(node.client) == before
+    assert node.client.status().raftTerm > term
     assert list(tmp_path.glob("wal/removed-0/*.wal"))
+
+
+def run_check(node):
+    command = [KEYWAY_ETCD, *node.command()[1:], "--check-adoption"]
+    return subprocess.run(command, capture_output=True, text=True, cwd=node.directory, timeout=WAIT_S)
+
+
+def list_files(node):
+    return {path for path in node.directory.rglob("*") if path.suffix != ".tmp"}
+
+
+@pytest.mark.slow
+def test_the_check_and_the_adoption_find_the_same_obstacles(make_etcd):
+    cluster = make_etcd(3, tls="1")
+    a, b, c = cluster
+    for number in range(300):
+        a.client.put(b"large%d" % number, b"amount=1000".ljust(4200))
+    wait_until("the database has the keys", lambda: re.search("will take about [34] MB", run_check(a).stdout))
+    files = list_files(a)
+
+    done = run_check(a)
+
+    assert (done.returncode, list_files(a)) == (0, files), done.stdout
+    assert re.search(r"Expected downtime: about \d+ s.*\nNo obstacle was found\. ", done.stdout), done.stdout
+    cluster.hashes_agree()
+    c.stop()
+    assert f"Obstacle: the voter c is unreachable ({c.peer_url}" in run_check(a).stdout
+
+    database = c.data_dir / "member/snap/db"
+    intact = database.read_bytes()
+    database.write_bytes(intact.replace(b"amount=1000", b"amount=9000"))
+    c.start().wait_ready()
+    done = run_check(a)
+    assert done.returncode == 1 and "Obstacle: the members' keys differ" in done.stdout, done.stdout
+    check_all_refuse(cluster, "so a copy is damaged")
+
+    database.write_bytes(database.read_bytes().replace(b"amount=9000", b"amount=1000"))
+    cluster.options["quota_bytes"] = 2_400_000
+    advice = re.search(r"Obstacle: .* --quota-backend-bytes=(\d+)", run_check(a).stdout)
+    check_all_refuse(cluster, "so writes would fail")
+    cluster.options["quota_bytes"] = int(advice[1])
+    for node in cluster:
+        start_keyway(node)
+    put_key(b, b"on Keyway")
+
+
+def check_all_refuse(cluster, text):
+    stop_together(cluster)
+    for node in cluster:
+        start_keyway(node)
+    for node in cluster:
+        check_refusal(node, text)
+        assert {path.name for path in node.data_dir.iterdir()} == {"member"}
+
+
+def test_a_waiting_member_is_alive_but_not_ready_and_clients_pass_it_by(make_etcd):
+    cluster = make_etcd(3, tls="1")
+    a = cluster.one
+    metrics = f"127.0.0.1:{free_port()}"
+    a.stop()
+    cluster.options["etcd_flags"].append(f"--listen-metrics-urls=http://{metrics}")
+    wait_for_line(start_keyway(a), "adoption_waiting")
+
+    for endpoint, tls in ((metrics, None), (a.endpoint, cluster.client_files.context())):
+        probes = ("/livez", "/health?exclude=NOSPACE&serializable=true", "/readyz", "/health")
+        assert [send(endpoint, path, method="GET", tls=tls).status for path in probes] == [200, 200, 503, 503]
+    with pytest.raises(ConnectionError):
+        send(a.endpoint, "/v3/kv/range", {"key": b"key"}, tls=cluster.client_files.context())
+    with pytest.raises(grpc.RpcError, match="UNAVAILABLE"):
+        a.client.get(b"key")
+    findings = diagnose(*make_connection_flags(cluster)).findings
+    assert ("adoption_pending", a.client_url) in {(one["name"], one["member"]) for one in findings}
+    assert "member_down" not in {one["name"] for one in findings}
+
+
+@pytest.mark.slow
+def test_v2_keys_are_dropped_only_on_request_and_warnings_come_first(make_etcd):
+    node = make_etcd(1, "--enable-v2", release=peers.etcd_3_5).one
+    assert send(node.endpoint, "/v2/keys/service/leader?value=a", method="PUT").status == 201
+    node.stop()
+    check_refusal(start_keyway(node), "1 key of the v2 API, such as /service/leader")
+    node.cluster.options["etcd_flags"].append("--v2-deprecation=write-only-drop-data")
+
+    start_keyway(node).wait_ready()
+
+    before, _, after = read_current_log(node).partition("adoption_sealed")
+    assert "They are dropped" in before and "--enable-v2:" in before and "--enable-v2:" not in after
+
+
+@pytest.mark.slow
+def test_etcds_files_serve_again_after_the_source_is_lost(make_etcd):
+    cluster = make_etcd(3)
+    revision = put_key(cluster.one, b"key")
+    stop_together(cluster)
+    for node in cluster:
+        start_keyway(node)
+    wait_all_ready(cluster)
+    stop_together(cluster)
+    page = (paths.ROOT / "docs/start/migrate-from-etcd.md").read_text()
+    recipe = re.search(r"```sh\n *cd /var/lib/etcd\n( *rm proxy.*?)```", page, re.DOTALL)[1]
+    survivors = [node for node in cluster if "adoption_importing" not in read_current_log(node)]
+
+    for node in survivors:
+        subprocess.run(["sh", "-ec", recipe], cwd=node.data_dir, check=True)
+        start_program(node, peers.etcd())
+
+    assert [read_revision(node, b"key") for node in survivors] == [revision] * 2
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -263,11 +373,11 @@ def test_the_rules_for_peer_certificates_apply_and_systemd_learns_of_the_wait(ma
         assert not (node.data_dir / "proxy").exists()
 
 
-@pytest.mark.release
-def test_a_start_that_fails_after_the_commit_keeps_the_data(make_etcd):
+def test_a_port_that_is_in_use_is_found_before_the_seal(make_etcd):
     node = make_etcd(1, "--data-dir=data").one
     revision = put_key(node, b"key")
     node.stop()
-    with socket.create_server(("127.0.0.1", node.client_port)):
-        check_refusal(start_keyway(node), "adoption_committed")
+    for port in (node.client_port, node.peer_port):
+        with socket.create_server(("127.0.0.1", port)):
+            check_refusal(start_keyway(node), "etcd's data is unchanged")
     assert read_revision(start_keyway(node), b"key") == revision

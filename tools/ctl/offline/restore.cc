@@ -59,7 +59,7 @@ constexpr int64_t kRevisionMax = int64_t{1} << 62;
 constexpr uint64_t kEndedLeaseTtlS = 60;
 
 // The launcher sets this variable when it adopts etcd's data. It has the last numbers of the head, separated by spaces.
-// The standard input then has further items for keywayd.
+// The standard input then has the last items for keywayd, including the end, so an incomplete input fails the import.
 const char* GetAdoptedIds() { return std::getenv("KEYWAY_INTERNAL_ADOPTED_IDS"); }
 
 constexpr uint64_t kProgressStepBytes = 1 << 20;
@@ -115,7 +115,7 @@ class Sender {
     if (error.empty()) error = state->FinishChecksum();
     on_progress_("restoring", sent_bytes, sent_bytes);
     if (error.empty() && GetAdoptedIds() != nullptr) error = ForwardInput();
-    if (error.empty()) Send(Item('e'));
+    if (error.empty() && GetAdoptedIds() == nullptr) Send(Item('e'));
     keywayd_->Flush();
     return error;
   }
@@ -241,7 +241,8 @@ std::string CheckLog(const BackupFile& file) {
       "imports the database as it is";
   EtcdWal wal;
   if (const std::string error = ReadEtcdWal(directory, &wal); !error.empty()) return error + advice;
-  const uint64_t last = wal.last_index;
+  if (!wal.torn_record.empty()) return wal.torn_record + advice;
+  const uint64_t last = wal.last.index;
   if (last <= applied) return "";
   if (!is_exact && applied != 0) {
     std::fprintf(stderr, "Note: the latest writes are missing if this etcd was not stopped cleanly%s\n",

@@ -11,8 +11,13 @@
 
 namespace keyway::etcd_flags {
 
-// Checks the configuration that has been written to the directory, and opens the log.
-using PrepareAttempt = std::function<Failure(const Plan&, const DataDir&)>;
+// Checks the configuration that has been written to the directory, opens the log, and prints the warnings about flags.
+using PrepareAttempt =
+    std::function<Failure(const Plan&, const DataDir&, const std::vector<std::string>& warnings)>;
+
+inline constexpr char kHoldsBothText[] =
+    "the directory also holds Keyway's data, and either may be newer. Use a directory with only the data to "
+    "keep";
 
 // Adopts etcd's data if the option is set and the directory has such data, and completes an adoption that was interrupted
 // after its commit. It waits for the other members without a limit. The caller has claimed `data_dir`.
@@ -20,6 +25,6 @@ absl::Status AdoptEtcdData(const Settings& settings, const Outside& outside, con
                            const PrepareAttempt& prepare, const LogOutputs& log);
 
 // Keeps an adopted member from bootstrapping a cluster, and replaces the outdated --initial-cluster that etcd ignored.
-absl::Status ApplyAdoptedMembers(Settings* settings);
+absl::Status ApplyAdoptedMembers(const History& history, Settings* settings);
 
 }  // namespace keyway::etcd_flags

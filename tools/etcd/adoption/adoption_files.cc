@@ -18,9 +18,6 @@
 
 namespace keyway::etcd_flags {
 
-// NOLINTNEXTLINE(readability-identifier-naming): the library requires these function names.
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(AdoptionRecord, phase, member_id, source, imported_attempt, flags_checksum)
-
 namespace {
 
 namespace fs = std::filesystem;
@@ -28,11 +25,41 @@ namespace fs = std::filesystem;
 constexpr char kAttemptsDir[] = "/adopting", kSealFile[] = "/proxy", kRecordFile[] = "/adoption.json";
 constexpr char kKeptDir[] = "/removed-0", kDefaultWalDir[] = "/member/wal";
 constexpr char kRestoredDir[] = "/auto-restored";  // keywayd installs it; see host/data/data_swap.h.
+constexpr int kRecordFormat = 1;
 constexpr size_t kRecordBytesMax = 1U << 20;
 constexpr char kSealText[] =
     "Keyway has adopted this directory, and etcd refuses it because of this file. etcd's data here is "
     "outdated.\n"
     "To return to etcd, follow \"Migrate from etcd\" in Keyway's manual.\n";
+
+// Release 0.6 requires all these fields, although it uses only some after the commit.
+nlohmann::json EncodeRecord(const AdoptionRecord& record) {
+  const nlohmann::json source = {{"cluster_id", record.cluster_id},
+                                 {"member_id", record.source_id},
+                                 {"applied_index", record.etcd_index},
+                                 {"last_write_index", record.etcd_index},
+                                 {"commit_index_max", record.etcd_index},
+                                 {"members", record.members},
+                                 {"has_imported", false},
+                                 {"is_sealed", false}};
+  return {{"phase", record.phase},
+          {"member_id", record.member_id},
+          {"source", source},
+          {"imported_attempt", record.imported_attempt},
+          {"flags_checksum", record.flags_checksum}};
+}
+
+AdoptionRecord DecodeRecord(const nlohmann::json& json) {
+  const nlohmann::json& source = json.at("source");
+  return {.phase = json.at("phase").get<AdoptionPhase>(),
+          .member_id = json.at("member_id").get<uint64_t>(),
+          .cluster_id = source.at("cluster_id").get<uint64_t>(),
+          .source_id = source.at("member_id").get<uint64_t>(),
+          .etcd_index = source.at("applied_index").get<uint64_t>(),
+          .members = source.at("members").get<EtcdMembers>(),
+          .imported_attempt = json.at("imported_attempt").get<uint64_t>(),
+          .flags_checksum = json.at("flags_checksum").get<uint64_t>()};
+}
 
 bool IsPresent(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
 
@@ -71,7 +98,8 @@ AdoptionFiles::AdoptionFiles(const std::string& data_dir, const std::string& wal
     : data_dir_(data_dir),
       snap_dir_(data_dir + "/member/snap"),
       wal_dir_(wal_dir.empty() ? data_dir + kDefaultWalDir : wal_dir),
-      store_dir_(std::move(store_dir)) {}
+      store_dir_(std::move(store_dir)),
+      log_dir_(wal_dir.empty() ? data_dir + "/log" : wal_dir) {}
 
 std::string AdoptionFiles::GetAttemptDir(uint64_t attempt) const {
   return absl::StrCat(data_dir_, kAttemptsDir, "/", attempt);
@@ -89,10 +117,10 @@ absl::Status AdoptionFiles::Load(AdoptionRecord* record) const {
     return absl::UnavailableError(absl::StrCat("cannot read ", path, ": ", error));
   try {
     const auto json = nlohmann::json::parse(text);
-    if (json.at("format") != kAdoptionFormat)
+    if (json.at("format") != kRecordFormat)
       return absl::FailedPreconditionError(path +
                                            " has a newer format. Use the release of Keyway that wrote it");
-    json.at("record").get_to(*record);
+    *record = DecodeRecord(json.at("record"));
     return absl::OkStatus();
   } catch (const nlohmann::json::exception&) {
     return absl::DataLossError(path +
@@ -103,8 +131,11 @@ absl::Status AdoptionFiles::Load(AdoptionRecord* record) const {
 absl::Status AdoptionFiles::Save(const AdoptionRecord& record) const {
   absl::Status status =
       record.imported_attempt == 0 ? absl::OkStatus() : SyncDirectory(data_dir_ + kAttemptsDir);
-  const nlohmann::json json = {{"format", kAdoptionFormat}, {"record", record}};
-  return status.ok() ? WriteDurably(data_dir_ + kRecordFile, json.dump() + "\n") : status;
+  const nlohmann::json json = {{"format", kRecordFormat}, {"record", EncodeRecord(record)}};
+  return status.ok()
+             ? WriteDurably(data_dir_ + kRecordFile,
+                            json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n")
+             : status;
 }
 
 // Through another user's link, root would give its own files to that user.
@@ -123,19 +154,14 @@ void AdoptionFiles::DeleteAttempts() const {
   fs::remove_all(data_dir_ + kAttemptsDir, ignored);
 }
 
-absl::Status AdoptionFiles::Begin(uint64_t database_bytes) const {
+absl::Status AdoptionFiles::CheckLeftovers() const {
   if (absl::Status status = CheckLinks(); !status.ok()) return status;
   std::error_code code;
   for (const std::string& path : {snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kRestoredDir}) {
     if (IsPresent(path) && !fs::is_empty(path, code))
       return absl::FailedPreconditionError(path + " is left from an earlier adoption. Move it elsewhere");
   }
-  DeleteAttempts();
-  const uint64_t free_bytes = fs::space(data_dir_, code).available;
-  if (code || free_bytes >= database_bytes) return absl::OkStatus();
-  return absl::ResourceExhaustedError(absl::StrCat("the disk has ", free_bytes,
-                                                   " free bytes, but etcd's database has ", database_bytes,
-                                                   ". Free disk space, or defragment etcd"));
+  return absl::OkStatus();
 }
 
 absl::Status AdoptionFiles::Finish(AdoptionRecord record) const {

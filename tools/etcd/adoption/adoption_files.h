@@ -25,9 +25,18 @@ namespace keyway::etcd_flags {
 enum class AdoptionPhase { kWaiting = 0, kCommitted = 1, kFinished = 2 };
 
 struct AdoptionRecord {
+  void SetSource(const Report& source) {
+    cluster_id = source.cluster_id;
+    source_id = source.member_id;
+    etcd_index = source.last.index;
+    members = source.members;
+  }
+
   AdoptionPhase phase = AdoptionPhase::kWaiting;
   uint64_t member_id = 0;
-  Report source;                  // The most advanced report so far, which has the cluster's members.
+  // These come from the most advanced report so far.
+  uint64_t cluster_id = 0, source_id = 0, etcd_index = 0;
+  EtcdMembers members = {};
   uint64_t imported_attempt = 0;  // It is 0 unless this member has committed as the source.
   uint64_t flags_checksum = 0;  // It tells whether the operator has changed the flags that name the members.
 };
@@ -38,15 +47,20 @@ class AdoptionFiles {
   AdoptionFiles(const std::string& data_dir, const std::string& wal_dir, std::string store_dir);
 
   [[nodiscard]] std::string GetDatabasePath() const { return snap_dir_ + "/db"; }
+  [[nodiscard]] const std::string& data_dir() const { return data_dir_; }
+  [[nodiscard]] const std::string& snap_dir() const { return snap_dir_; }
   [[nodiscard]] const std::string& wal_dir() const { return wal_dir_; }
+  // These two are Keyway's.
+  [[nodiscard]] const std::string& store_dir() const { return store_dir_; }
+  [[nodiscard]] const std::string& log_dir() const { return log_dir_; }
   [[nodiscard]] std::string GetAttemptDir(uint64_t attempt) const;
   [[nodiscard]] bool IsSealed() const;
 
   // Leaves `record` unchanged if there is none.
   absl::Status Load(AdoptionRecord* record) const;
   [[nodiscard]] absl::Status Save(const AdoptionRecord& record) const;
-  // Deletes earlier attempts, and checks that a database of this size can be adopted here.
-  [[nodiscard]] absl::Status Begin(uint64_t database_bytes) const;
+  // Checks that no file is in the way of an adoption.
+  [[nodiscard]] absl::Status CheckLeftovers() const;
   void DeleteAttempts() const;
   [[nodiscard]] absl::Status Seal() const;
   // Moves etcd's files aside, and passes the imported data to keywayd.
@@ -55,7 +69,7 @@ class AdoptionFiles {
  private:
   [[nodiscard]] absl::Status CheckLinks() const;
 
-  const std::string data_dir_, snap_dir_, wal_dir_, store_dir_;
+  const std::string data_dir_, snap_dir_, wal_dir_, store_dir_, log_dir_;
 };
 
 }  // namespace keyway::etcd_flags

@@ -2,8 +2,9 @@
 //
 // The rules by which the members of a stopped etcd cluster become one Keyway cluster. ADR 42 has the safety argument.
 //
-// The voter with the most advanced database is the source. It imports that database. The other voters then seal their
-// directories against etcd, and the source commits and starts. The others join it, and receive a snapshot.
+// The voter that would win a Raft election is the source. It imports its database and its WAL. Every voter then compares
+// its keys with the source's, and verifies that it can hold the import. Only when all have succeeded do they seal their
+// directories against etcd. The source then commits and starts. The others join it, and receive a snapshot.
 #pragma once
 
 #include <cstdint>
@@ -11,40 +12,64 @@
 #include <string>
 #include <vector>
 
+#include "keyway/backup_proof.hpp"
+#include "keyway/etcd_wal.hpp"
+
 namespace keyway::etcd_flags {
 
 struct EtcdMember {
   std::string name;
   std::vector<std::string> peer_urls;
   bool is_learner = false;
+  std::vector<std::string> client_urls = {};  // Only the member's own copy has them, not its report.
 };
 using EtcdMembers = std::map<uint64_t, EtcdMember>;  // By ID.
 
-// A member's statement about its copy of etcd's data.
+// The source's data in Keyway's format.
+struct ImportedData {
+  uint64_t id = 0;    // It is random, and 0 means that there is no import.
+  uint64_t term = 0;  // Keyway's elections continue after it.
+  uint64_t store_bytes = 0, log_bytes = 0;
+  std::string engine = {};
+};
+
+// A member's statement about its copy of etcd's data, and about its progress.
 struct Report {
   uint64_t cluster_id = 0, member_id = 0;
-  uint64_t applied_index = 0;     // The database has all entries up to this one.
-  uint64_t last_write_index = 0;  // The WAL has no later write.
-  uint64_t commit_index_max = 0;  // The member has never known a later write to be committed.
-  EtcdMembers members;            // As of `applied_index`.
-  bool has_imported = false;
-  bool is_sealed = false;  // etcd refuses the directory, so this report stays true.
+  uint64_t term = 0;                           // The highest one that the member has seen.
+  EtcdPosition last = {};                      // The end of its log.
+  uint64_t applied_index = 0;                  // The database has all entries up to this one.
+  int64_t revision = 1, compact_revision = 0;  // Of the database.
+  EtcdMembers members = {};                    // As of `last`.
+  std::vector<StoreFingerprint> fingerprints = {};
+  ImportedData import = {};
+  uint64_t verified_import = 0;  // The ID of the import that fits this member's disk and quota.
+  std::string obstacle = {};     // Why this member gives up.
+  bool is_sealed = false;        // etcd refuses the directory, so the copy cannot change.
 };
 using Reports = std::map<uint64_t, Report>;  // By member ID.
 
-enum class Action { kWait, kImport, kSeal, kCommit, kJoin, kRefuse };
+inline constexpr char kRemovedText[] =
+    "this member was removed from the cluster. Move its data away, and add it again";
+
+enum class Action { kWait, kImport, kHash, kVerify, kSeal, kCommit, kJoin, kRefuse };
 
 struct Decision {
   Action action = Action::kWait;
-  std::string reason;  // It is set for kWait and kRefuse.
+  std::string reason = {};  // It is set for kWait and kRefuse.
 };
-
-// Keeps the possibly committed writes of the member's `earlier` report. A failed start of etcd closes the WAL, which hides an
-// unclean stop, but does not recover the commit index.
-void KeepPossibleCommits(const Report& earlier, Report* report);
 
 // Returns the most advanced report of a voter, or of a learner if no voter has reported. `reports` is not empty.
 const Report& ChooseSource(const Reports& reports);
+
+// Returns the term that no member has exceeded.
+uint64_t FindHighestTerm(const Reports& reports);
+
+// Returns the fingerprints that the member has yet to compute, without their digests.
+std::vector<StoreFingerprint> ListMissingFingerprints(uint64_t own_id, const Reports& reports);
+
+// Returns the names of the voters that lag behind the source's last compaction, so that no hash can compare them.
+std::vector<std::string> ListUncomparedVoters(const Reports& reports);
 
 // Returns the next step of a member. `reports` includes its own. `has_formed` says that the Keyway cluster has contacted it.
 Decision Decide(uint64_t own_id, const Reports& reports, bool has_formed);

@@ -13,9 +13,10 @@ constexpr uint64_t kVoters = 3;
 
 Report MakeCleanReport(uint64_t id, uint64_t index) {
   return {.member_id = id,
+          .term = 1,
+          .last = {1, index},
           .applied_index = index,
-          .last_write_index = index,
-          .commit_index_max = index,
+          .revision = static_cast<int64_t>(index),
           .members = {{0, {"a"}}, {1, {"b"}}, {2, {"c"}}}};
 }
 
@@ -56,38 +57,79 @@ TEST(AdoptionDecision, ALearnerIsNeverTheSourceAndMayJoinLate) {
   EXPECT_EQ(Decide(0, {{0, reports[0]}}, true).action, Action::kRefuse);
 }
 
-// No database has entry 6. Each voter either lacks it, or has it and stopped cleanly, or has it and was killed.
-TEST(AdoptionDecision, RefusesExactlyIfAMissingWriteMayHaveBeenCommitted) {
-  for (int combination = 0; combination < 27; ++combination) {
-    Reports reports = MakeCleanReports({5, 5, 5});
-    int rest = combination, stored = 0, killed = 0;
-    for (auto& [id, report] : reports) {
-      if (rest % 3 >= 1) report.last_write_index = 6, ++stored;
-      if (rest % 3 == 2) report.commit_index_max = 6, ++killed;
-      rest /= 3;
+TEST(AdoptionDecision, TheSourceIsTheVoterThatWouldWinAnElection) {
+  Reports reports = MakeCleanReports({5, 9, 7});
+  reports[0].last = {1, 10};
+  EXPECT_EQ(ChooseSource(reports).member_id, 0U) << "its WAL is longer, although its database is behind";
+  reports[2].last.term = 2;
+  EXPECT_EQ(ChooseSource(reports).member_id, 2U) << "a later term replaces the longer log";
+}
+
+// Lets the members act until they can only wait, seal or refuse. `digests` are those of their keys.
+std::vector<Action> RunChecks(Reports* reports, std::array<uint64_t, kVoters> digests = {}) {
+  std::vector<Action> actions(kVoters);
+  for (int round = 0; round < 4; ++round) {
+    for (auto& [id, report] : *reports) {
+      actions[id] = Decide(id, *reports, false).action;
+      if (actions[id] == Action::kImport)
+        report.import = {.id = report.import.id + 1, .term = FindHighestTerm(*reports)};
+      if (actions[id] == Action::kVerify) report.verified_import = ChooseSource(*reports).import.id;
+      if (actions[id] != Action::kHash) continue;
+      for (StoreFingerprint range : ListMissingFingerprints(id, *reports)) {
+        range.keys_digest = digests[id];
+        report.fingerprints.push_back(range);
+      }
     }
-    for (uint64_t id = 0; id < kVoters; ++id)
-      EXPECT_EQ(Decide(id, reports, false).action == Action::kRefuse, stored >= 2 && killed >= 1)
-          << combination;
   }
+  return actions;
 }
 
-TEST(AdoptionDecision, AnUncleanStopCountsUntilEtcdHasAppliedOrDroppedTheWrite) {
-  const auto commit_index_after = [](Report report, uint64_t last_write_index) {
-    report.last_write_index = last_write_index;
-    KeepPossibleCommits({.member_id = 1, .commit_index_max = 6}, &report);
-    return report.commit_index_max;
-  };
-  EXPECT_EQ(commit_index_after(MakeCleanReport(1, 5), 6), 6U);
-  EXPECT_EQ(commit_index_after(MakeCleanReport(1, 5), 5), 5U);
-  EXPECT_EQ(commit_index_after(MakeCleanReport(1, 8), 9), 8U);
-  EXPECT_EQ(commit_index_after(MakeCleanReport(2, 5), 6), 5U);
+TEST(AdoptionDecision, NoMemberSealsIfAnyCopyDiffers) {
+  Reports equal = MakeCleanReports({5, 7, 9});
+  EXPECT_EQ(RunChecks(&equal), (std::vector{Action::kSeal, Action::kSeal, Action::kWait}));
+  EXPECT_EQ(equal[2].fingerprints.size(), 2U) << "each copy is compared up to its own revision";
+  for (uint64_t damaged = 0; damaged < kVoters; ++damaged) {
+    Reports reports = MakeCleanReports({5, 7, 9});
+    std::array<uint64_t, kVoters> digests = {};
+    digests[damaged] = 1;
+    EXPECT_EQ(RunChecks(&reports, digests), std::vector(kVoters, Action::kRefuse)) << damaged;
+  }
+  Reports short_copy = MakeCleanReports({9, 9, 9});
+  short_copy[2].revision = 8;
+  EXPECT_EQ(RunChecks(&short_copy), std::vector(kVoters, Action::kRefuse));
 }
 
-// In this model, reports never expire, so only the seals protect against stale ones.
+TEST(AdoptionDecision, ACopyFromBeforeTheLastCompactionIsNamedAsUncompared) {
+  Reports reports = MakeCleanReports({5, 9, 9});
+  reports[2].compact_revision = 6;
+  EXPECT_EQ(RunChecks(&reports, {1, 0, 0}), (std::vector{Action::kSeal, Action::kSeal, Action::kWait}));
+  EXPECT_EQ(ListUncomparedVoters(reports), std::vector<std::string>{"a ()"});
+}
+
+TEST(AdoptionDecision, NoMemberSealsUntilEveryVoterHasVerifiedTheImport) {
+  Reports reports = MakeCleanReports({9, 9, 9});
+  RunChecks(&reports);
+  reports[1].verified_import = 0;
+  EXPECT_EQ(Decide(0, reports, false).action, Action::kWait);
+  reports[1].obstacle = "the disk is full";
+  EXPECT_EQ(Decide(0, reports, false).reason, "the voter b () has given up: the disk is full");
+  EXPECT_EQ(RunChecks(&reports), std::vector(kVoters, Action::kRefuse));
+}
+
+TEST(AdoptionDecision, AHigherTermOfAnyVoterRequiresANewImport) {
+  Reports reports = MakeCleanReports({9, 9, 9});
+  RunChecks(&reports);
+  reports[0].term = 12;
+  EXPECT_EQ(Decide(1, reports, false).action, Action::kWait);
+  EXPECT_EQ(RunChecks(&reports), (std::vector{Action::kSeal, Action::kSeal, Action::kWait}));
+  EXPECT_EQ(reports[2].import.term, 12U);
+}
+
+// In this model, reports never expire, so only the seals protect against stale ones. An import's ID is its member's plus one.
 struct ModelCopy {
   uint8_t index = 1;  // 0 means that there is no report.
   bool has_imported = false, is_sealed = false;
+  uint8_t verified_import = 0;
   auto operator<=>(const ModelCopy&) const = default;
 };
 struct ModelMember {
@@ -110,12 +152,17 @@ Model TakeModelStep(Model model, uint64_t id) {
     const ModelCopy& copy = other == id ? member.own : model[other].sent;
     if (copy.index == 0) continue;
     Report& report = reports[other] = MakeCleanReport(other, copy.index);
-    report.has_imported = copy.has_imported;
+    report.revision = 1;
+    report.fingerprints = {{.revision = 1}};
+    if (copy.has_imported) report.import = {.id = other + 1, .term = 1};
+    report.verified_import = copy.verified_import;
     report.is_sealed = copy.is_sealed;
   }
   const Action action = Decide(id, reports, std::ranges::any_of(model, &ModelMember::has_committed)).action;
   EXPECT_NE(action, Action::kRefuse);
   if (action == Action::kImport) member.own.has_imported = true;
+  if (action == Action::kVerify)
+    member.own.verified_import = static_cast<uint8_t>(ChooseSource(reports).import.id);
   if (action == Action::kCommit && member.own.is_sealed) member.has_committed = true;
   if (action == Action::kSeal || action == Action::kCommit) member.own.is_sealed = true;
   member.has_joined = member.has_committed || action == Action::kJoin;
@@ -133,6 +180,7 @@ std::vector<Model> ListNextModels(const Model& model) {
         next.emplace_back(model)[id];  // Keyway starts, or it is killed and etcd is put back.
     restarted.runs_keyway = !restarted.runs_keyway;
     restarted.own.has_imported = false;
+    restarted.own.verified_import = 0;
     const bool has_quorum = runs_etcd((id + 1) % kVoters) || runs_etcd((id + 2) % kVoters);
     if (runs_etcd(id) && has_quorum && FindNewestIndex(model) == 1)
       next.emplace_back(model)[id].own.index = 2;

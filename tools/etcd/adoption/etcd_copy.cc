@@ -1,13 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "adoption/etcd_copy.h"
 
-#include <fcntl.h>
 #include <sys/file.h>
-#include <sys/mman.h>
-#include <unistd.h>
 
-#include <cerrno>
-#include <nlohmann/json.hpp>
+#include <algorithm>
+#include <random>
 
 #include "absl/strings/str_cat.h"
 #include "kernel/base/coding.h"
@@ -16,104 +13,225 @@
 namespace keyway::etcd_flags {
 namespace {
 
-using Bucket = std::map<std::string, std::string>;
-
 constexpr char kRestartEtcd[] =
     ". Start etcd on this member, wait until it is healthy, and stop it with SIGTERM";
+// A record's key is its revision, '_', its number in that revision, and 't' if it is a tombstone.
+constexpr size_t kRevisionKeyBytes = 17;
 
-bool HasCorruptAlarm(const Bucket& alarms) {
-  constexpr uint64_t kKindField = 2, kCorrupt = 2;
-  bool is_found = false;
-  for (const auto& [alarm, unused] : alarms) {
-    VisitMessageFields(alarm, [&](uint32_t field, uint64_t number, std::string_view) {
-      is_found = is_found || (field == kKindField && number == kCorrupt);
-    });
-  }
-  return is_found;
+// Returns the big-endian number at the start of an item of the bucket meta, or 0.
+uint64_t ReadMetaNumber(const EtcdBuckets& buckets, const std::string& key) {
+  const auto& meta = buckets.at("meta");
+  const auto item = meta.find(key);
+  return item == meta.end() || item->second.size() < sizeof(uint64_t) ? 0
+                                                                      : ReadBigEndian64(item->second.data());
 }
 
-// In etcd 3.5 the bucket can lag behind Raft's configuration, so a member is a voter if either says so. After a
-// restore, that configuration still has the previous cluster's IDs.
-EtcdMembers ParseEtcdMembers(const Bucket& listed, const Bucket& removed,
-                             const std::string& raft_configuration) {
-  EtcdMembers members;
-  for (const auto& [key, text] : listed) {
-    const auto member = nlohmann::json::parse(text);
-    members[member.at("id").get<uint64_t>()] = {member.value("name", key),
-                                                member.at("peerURLs").get<std::vector<std::string>>(),
-                                                member.value("isLearner", false)};
-  }
-  if (!raft_configuration.empty()) {
-    for (const uint64_t id :
-         nlohmann::json::parse(raft_configuration).value("voters", std::vector<uint64_t>())) {
-      if (members.contains(id)) members[id].is_learner = false;
-    }
-  }
-  std::erase_if(members, [&](const auto& item) { return removed.contains(HexId(item.first)); });
-  return members;
+uint64_t ComputePaddedBytes(uint64_t value_bytes) {
+  constexpr uint64_t kPageBytes = 4096, kPageHeaderBytes = 16, kNodeOverheadBytes = 28,
+                     kInlineBytesMax = 2040;
+  const uint64_t node_bytes = value_bytes + kNodeOverheadBytes;
+  if (node_bytes <= kInlineBytesMax) return kPageBytes / ((kPageBytes - kPageHeaderBytes) / node_bytes);
+  return ((value_bytes + kPageHeaderBytes + kPageBytes + 3) / kPageBytes * kPageBytes) + kNodeOverheadBytes;
 }
 
 }  // namespace
 
-absl::StatusOr<Report> MakeReport(const bbolt::Reader& database, const EtcdWal& wal) {
-  std::map<std::string, Bucket> buckets;
-  for (const char* name : {"meta", "members", "members_removed", "alarm"}) {
-    const auto keep = [&](std::string_view key, std::string_view value) {
-      return buckets[name].emplace(key, value).second;
-    };
-    if (std::string error; database.Has(name) && !database.Scan(name, &error, keep))
-      return absl::DataLossError("the database is damaged: " + error);
+absl::Status EtcdCopy::Open(const Options& options) {
+  database_path_ = options.snap_dir + "/db";
+  if (const int error = locked_file_.Open(database_path_); error != 0)
+    return absl::ErrnoToStatus(error, "cannot open " + database_path_);
+  if (options.locks && ::flock(locked_file_.descriptor(), LOCK_SH | LOCK_NB) != 0)
+    return absl::FailedPreconditionError(database_path_ + " is in use by a running etcd. Stop it first");
+  EtcdClusterSources sources = {.snap_dir = options.snap_dir, .learners_max = options.learners_max};
+  if (absl::Status status = ReadDatabase(locked_file_, &sources); !status.ok()) return status;
+  if (const std::string error = ReadEtcdWal(options.wal_dir, &wal_); !error.empty())
+    return absl::DataLossError(error + kRestartEtcd + ". Give Keyway the same --wal-dir as etcd");
+  if (options.locks && !wal_.torn_record.empty())
+    warnings_.push_back(wal_.torn_record +
+                        ", as after a crash. Like etcd, Keyway drops that incomplete last record");
+  if (!wal_.snapshots.empty() && wal_.snapshots.back().index > sources.applied_index) {
+    // If the file is missing, the WAL may still continue the database.
+    const std::string path = absl::StrCat(
+        options.snap_dir, "/", absl::Hex(wal_.snapshots.back().index, absl::kZeroPad16), ".snap.db");
+    if (snapshot_file_.emplace().Open(path) == 0) {
+      database_path_ = path;
+      if (absl::Status status = ReadDatabase(*snapshot_file_, &sources); !status.ok()) return status;
+    }
   }
-  Bucket& meta = buckets["meta"];
-  if (!meta.contains("term") || meta["consistent_index"].size() != sizeof(uint64_t)) {
+  const uint64_t applied = report_.applied_index = sources.applied_index;
+  const uint64_t first = wal_.entries.empty() ? wal_.last.index + 1 : wal_.entries.front().position.index;
+  if (first > applied + 1 || wal_.commit_index > std::max(applied, wal_.last.index)) {
+    return absl::DataLossError(absl::StrCat("the database ends at entry ", applied, ", but the WAL in ",
+                                            options.wal_dir,
+                                            " lacks later entries. Replace this member in etcd first"));
+  }
+  // etcd may apply a committed entry before it has written that entry to its own WAL.
+  report_.last =
+      applied > wal_.last.index ? EtcdPosition{ReadMetaNumber(sources.buckets, "term"), applied} : wal_.last;
+  report_.term = std::max(wal_.term, report_.last.term);
+  report_.cluster_id = wal_.cluster_id;
+  report_.member_id = wal_.member_id;
+  if (absl::Status status = ReadAlarms(sources.buckets); !status.ok()) return status;
+  return ReadMembers(options, sources);
+}
+
+absl::Status EtcdCopy::ReadDatabase(const MappedFile& file, EtcdClusterSources* sources) {
+  std::string error;
+  if (!database_.Open(file.bytes(), &error)) return absl::DataLossError(database_path_ + ": " + error);
+  sources->buckets.clear();
+  for (const char* name : {"meta", "cluster", "members", "members_removed", "alarm"}) {
+    const auto keep = [&items = sources->buckets[name]](std::string_view key, std::string_view value) {
+      return items.emplace(key, value).second;
+    };
+    if (database_.Has(name) && !database_.Scan(name, &error, keep))
+      return absl::DataLossError(database_path_ + " is damaged: " + error);
+  }
+  sources->applied_index = ReadMetaNumber(sources->buckets, "consistent_index");
+  const std::string version = sources->buckets["cluster"]["clusterVersion"];
+  const bool is_old = version.starts_with("3.") && std::atoi(&version[2]) < 5;
+  if (!sources->buckets["meta"].contains("term") && (sources->applied_index != 0 || is_old)) {
     return absl::FailedPreconditionError(
         "the database does not record how current it is, as in etcd 3.4 and earlier. Run etcd 3.5 or later "
         "on it "
-        "first and stop that with SIGTERM, or use `keywayctl migrate`");
+        "first, or use `keywayctl migrate`");
   }
-  if (HasCorruptAlarm(buckets["alarm"])) {
-    return absl::FailedPreconditionError(
-        "etcd has a CORRUPT alarm, so its copies may differ or be outdated. Start etcd, and resolve the "
-        "alarm first");
-  }
-  Report report = {
-      .cluster_id = wal.cluster_id,
-      .member_id = wal.member_id,
-      .applied_index = ReadBigEndian64(meta["consistent_index"].data()),
-      .last_write_index = wal.last_write_index,
-      .commit_index_max = std::min(wal.last_write_index, wal.is_closed ? wal.commit_index : UINT64_MAX)};
-  try {
-    report.members = ParseEtcdMembers(buckets["members"], buckets["members_removed"], meta["confState"]);
-  } catch (const nlohmann::json::exception& error) {
-    return absl::DataLossError(absl::StrCat("the member list in the database is damaged: ", error.what()));
-  }
-  if (report.members.contains(wal.member_id)) return report;
-  return absl::FailedPreconditionError(
-      absl::StrCat("the database does not list this member, ", HexId(wal.member_id),
-                   ", so it was removed or is not up to date", kRestartEtcd));
+  return ReadRevisions(sources->buckets);
 }
 
-EtcdCopy::~EtcdCopy() {
-  if (!mapping_.empty()) ::munmap(const_cast<char*>(mapping_.data()), mapping_.size());
-  if (file_ >= 0) ::close(file_);
-}
-
-absl::StatusOr<Report> EtcdCopy::Open(const std::string& database_path, const std::string& wal_dir) {
-  file_ = ::open(database_path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-  if (file_ < 0) return absl::ErrnoToStatus(errno, "cannot open " + database_path);
-  if (::flock(file_, LOCK_SH | LOCK_NB) != 0)
-    return absl::FailedPreconditionError(database_path + " is in use by a running etcd. Stop it first");
-  if (const off_t size = ::lseek(file_, 0, SEEK_END); size > 0) {
-    void* const bytes = ::mmap(nullptr, static_cast<size_t>(size), PROT_READ, MAP_PRIVATE, file_, 0);
-    if (bytes == MAP_FAILED) return absl::ErrnoToStatus(errno, "cannot map " + database_path);
-    mapping_ = {static_cast<const char*>(bytes), static_cast<size_t>(size)};
-  }
+absl::Status EtcdCopy::ReadRevisions(const EtcdBuckets& buckets) {
+  uint64_t revision =
+      std::max(ReadMetaNumber(buckets, "scheduledCompactRev"), ReadMetaNumber(buckets, "finishedCompactRev"));
+  report_.compact_revision = static_cast<int64_t>(revision);
+  const auto note_revision = [&revision](std::string_view key, std::string_view) {
+    if (key.size() >= kRevisionKeyBytes) revision = std::max(revision, ReadBigEndian64(key.data()));
+    return true;
+  };
   std::string error;
-  if (!database_.Open(mapping_, &error)) return absl::DataLossError(database_path + ": " + error);
-  EtcdWal wal;
-  if (error = ReadEtcdWal(wal_dir, &wal); !error.empty())
-    return absl::DataLossError(error + kRestartEtcd + ". Give Keyway the same --wal-dir as etcd");
-  return MakeReport(database_, wal);
+  if (!database_.ScanLeaf("key", &error, [](size_t count) { return count - 1; }, note_revision))
+    return absl::DataLossError(database_path_ + " is damaged: " + error);
+  report_.revision = std::max<int64_t>(static_cast<int64_t>(revision), 1);
+  return absl::OkStatus();
+}
+
+absl::Status EtcdCopy::ReadAlarms(const EtcdBuckets& buckets) {
+  for (const auto& [key, unused] : buckets.at("alarm")) {
+    const MessageFields alarm(key);
+    if (alarm.numbers[2] == KW_ALARM_NO_SPACE) full_members_.insert(alarm.numbers[1]);
+    if (alarm.numbers[2] != KW_ALARM_CORRUPT) continue;
+    return absl::FailedPreconditionError(
+        "etcd has a CORRUPT alarm, so its copies may differ or be outdated. Resolve the alarm in etcd first");
+  }
+  if (!full_members_.empty())
+    warnings_.emplace_back(
+        "etcd's NOSPACE alarm is dropped. Keyway raises its own when its store reaches the quota");
+  const auto& cluster = buckets.at("cluster");
+  if (cluster.contains("downgrade") && cluster.at("downgrade").find(R"("enabled":true)") != std::string::npos)
+    warnings_.emplace_back("etcd's enabled downgrade is dropped");
+  return absl::OkStatus();
+}
+
+absl::Status EtcdCopy::ReadMembers(const Options& options, const EtcdClusterSources& sources) {
+  absl::StatusOr<EtcdCluster> cluster = RecoverEtcdCluster(sources, wal_);
+  if (!cluster.ok()) return absl::DataLossError(absl::StrCat(cluster.status().message(), kRestartEtcd));
+  for (const auto& [key, expiry] : cluster->v2_keys) v2_keys_.push_back(key);
+  if (cluster->members.empty())
+    return absl::FailedPreconditionError(
+        absl::StrCat("this member has received no data from etcd's leader", kRestartEtcd));
+  const auto removal = cluster->removals.find(report_.member_id);
+  if (removal != cluster->removals.end() &&
+      removal->second <= std::max(wal_.commit_index, report_.applied_index))
+    return absl::FailedPreconditionError(kRemovedText);
+  report_.members = std::move(cluster->members);
+  // A new member's log may end before its addition, and a removal may be uncommitted. The source knows better. Until then,
+  // the member counts as a learner, which takes part but is never the source.
+  report_.members.try_emplace(report_.member_id,
+                              EtcdMember{HexId(report_.member_id), options.peer_urls, true});
+  return absl::OkStatus();
+}
+
+std::string EtcdCopy::EncodeTail() const {
+  std::string items;
+  const auto append = [&items](const std::string& item) {
+    PutFixed32(&items, static_cast<uint32_t>(item.size()));
+    items += item;
+  };
+  for (const uint64_t id : full_members_) {
+    std::string item = "a";
+    PutVarint(&item, id);
+    append(item);
+  }
+  for (const EtcdEntry& entry : wal_.entries) {
+    if (entry.position.index <= report_.applied_index || !IsV3Request(entry)) continue;
+    std::string item = "w";
+    PutVarint(&item, entry.position.index);
+    PutBytes(&item, entry.data);
+    append(item);
+  }
+  append("e");
+  return items;
+}
+
+absl::StatusOr<std::vector<StoreFingerprint>> EtcdCopy::ComputeFingerprints(
+    const std::vector<StoreFingerprint>& ranges) const {
+  std::vector<StoreFingerprint> results;
+  if (ranges.empty()) return results;
+  std::vector<Fingerprinter> fingerprinters;
+  for (const StoreFingerprint& range : ranges) fingerprinters.emplace_back(range.compact_revision);
+  const auto add_record = [&](std::string_view key, std::string_view value) {
+    // An empty record only marks a revision bump, and a compaction may have removed it on another member.
+    if (key.size() < kRevisionKeyBytes || value.empty()) return true;
+    const kw_snapshot_record record = {
+        .revision = static_cast<int64_t>(ReadBigEndian64(key.data())),
+        .sub = static_cast<uint32_t>(ReadBigEndian64(&key[sizeof(uint64_t) + 1])),
+        .is_delete = key.size() > kRevisionKeyBytes ? 1U : 0U,
+        .record = Slice(value)};
+    for (size_t i = 0; i < ranges.size(); ++i) {
+      if (record.revision <= ranges[i].revision) fingerprinters[i].Add(record);
+    }
+    return true;
+  };
+  if (std::string error; !database_.Scan("key", &error, add_record))
+    return absl::DataLossError(database_path_ + " is damaged: " + error +
+                               ". Replace this member in etcd first");
+  for (size_t i = 0; i < ranges.size(); ++i)
+    results.push_back(fingerprinters[i].GetFingerprint(ranges[i].revision));
+  return results;
+}
+
+// Each sample descends to a random leaf, which stands for as many leaves as the product of the branches on its way.
+StoreEstimate EtcdCopy::EstimateStore() const {
+  constexpr int kSamples = 4000;
+  std::mt19937_64 random;
+  double records = 0, bytes = 0, padded_bytes = 0, samples = 0;
+  for (int i = 0; i < kSamples; ++i) {
+    // A running etcd grows the file and reuses its pages, so each sample starts from the current root.
+    MappedFile file;
+    bbolt::Reader database;
+    std::string ignored;
+    double weight = 1;
+    StoreEstimate leaf;
+    const auto choose = [&](size_t count) {
+      weight *= static_cast<double>(count);
+      return random() % count;
+    };
+    const auto add = [&leaf](std::string_view, std::string_view value) {
+      leaf = {leaf.records + 1, leaf.bytes + value.size(),
+              leaf.padded_bytes + ComputePaddedBytes(value.size())};
+      return true;
+    };
+    if (file.Open(database_path_) != 0 || !database.Open(file.bytes(), &ignored) ||
+        !database.ScanLeaf("key", &ignored, choose, add)) {
+      continue;
+    }
+    ++samples;
+    records += weight * static_cast<double>(leaf.records);
+    bytes += weight * static_cast<double>(leaf.bytes);
+    padded_bytes += weight * static_cast<double>(leaf.padded_bytes);
+    if (weight == 1) break;  // The tree has only this leaf.
+  }
+  if (samples == 0) return {0, database_bytes(), database_bytes()};
+  const auto average = [samples](double sum) { return static_cast<uint64_t>(sum / samples); };
+  return {average(records), average(bytes), average(padded_bytes)};
 }
 
 }  // namespace keyway::etcd_flags

@@ -1,34 +1,71 @@
 // SPDX-License-Identifier: Apache-2.0
 #pragma once
 
+#include <cstdint>
+#include <optional>
+#include <set>
 #include <string>
-#include <string_view>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "adoption/decision.h"
+#include "adoption/etcd_cluster.h"
 #include "keyway/bbolt/reader.hpp"
 #include "keyway/etcd_wal.hpp"
+#include "keyway/mapped_file.hpp"
 
 namespace keyway::etcd_flags {
 
-// Fails if the copy cannot be adopted. It reads no keys.
-absl::StatusOr<Report> MakeReport(const bbolt::Reader& database, const EtcdWal& wal);
+struct StoreEstimate {
+  uint64_t records = 0;
+  uint64_t bytes = 0;         // Of the records.
+  uint64_t padded_bytes = 0;  // What they take in LMDB, which gives a large value whole pages.
+};
 
-// The files of a stopped etcd member. From Open() on, this object holds a lock that keeps etcd from opening the database.
+// The files of one etcd member, read as etcd reads them at a start. The const functions may run concurrently.
 class EtcdCopy {
  public:
-  EtcdCopy() = default;
-  ~EtcdCopy();
-  EtcdCopy(const EtcdCopy&) = delete;
-  EtcdCopy& operator=(const EtcdCopy&) = delete;
+  struct Options {
+    std::string snap_dir, wal_dir;
+    uint64_t learners_max = 1;
+    std::vector<std::string> peer_urls = {};  // The member's own, in case its log ends before it was added.
+    // Without a lock, etcd may be running. Only the estimate is then meaningful of all that concerns the keys.
+    bool locks = true;
+  };
 
-  absl::StatusOr<Report> Open(const std::string& database_path, const std::string& wal_dir);
+  // Call it once. It reads no keys. From then on, the lock keeps etcd from opening the database.
+  absl::Status Open(const Options& options);
+
+  [[nodiscard]] const Report& report() const { return report_; }
+  // This is the received snapshot if etcd stopped before it had replaced its database.
+  [[nodiscard]] const std::string& database_path() const { return database_path_; }
   [[nodiscard]] uint64_t database_bytes() const { return database_.bytes(); }
+  // Says what will not carry over.
+  [[nodiscard]] const std::vector<std::string>& warnings() const { return warnings_; }
+  [[nodiscard]] const std::vector<std::string>& v2_keys() const { return v2_keys_; }
+
+  // Returns the requests that the database lacks, as the last items of host/offline/state_import.h, with their lengths.
+  [[nodiscard]] std::string EncodeTail() const;
+  // Returns `ranges` with their digests. It reads all keys.
+  [[nodiscard]] absl::StatusOr<std::vector<StoreFingerprint>> ComputeFingerprints(
+      const std::vector<StoreFingerprint>& ranges) const;
+  // It reads a few thousand random pages, and tolerates a running etcd.
+  [[nodiscard]] StoreEstimate EstimateStore() const;
 
  private:
-  int file_ = -1;
-  std::string_view mapping_;
+  absl::Status ReadDatabase(const MappedFile& file, EtcdClusterSources* sources);
+  absl::Status ReadRevisions(const EtcdBuckets& buckets);
+  absl::Status ReadAlarms(const EtcdBuckets& buckets);
+  absl::Status ReadMembers(const Options& options, const EtcdClusterSources& sources);
+
+  MappedFile locked_file_;
+  std::optional<MappedFile> snapshot_file_;
+  std::string database_path_;
   bbolt::Reader database_;
+  EtcdWal wal_;
+  Report report_;
+  std::set<uint64_t> full_members_;  // Those with a NOSPACE alarm.
+  std::vector<std::string> warnings_, v2_keys_;
 };
 
 }  // namespace keyway::etcd_flags

@@ -30,6 +30,19 @@ absl::Status SetTransportPeers(const PluginSet& plugins, uint64_t own_id, const 
   return code == KW_OK ? absl::OkStatus() : absl::InvalidArgumentError(error.text);
 }
 
+std::vector<std::string> ListClientUrls(const Config& config) {
+  std::vector<std::string> urls;
+  for (const PluginSection& section : config.plugins) {
+    if (section.plugin != "api-etcd") continue;
+    for (const RawValue& value : section.raw.values) {
+      if (value.key != "listen" && value.key != "http_listen" && value.key != "probe_listen") continue;
+      std::ranges::copy(value.kind == RawValue::Kind::kStrings ? value.elements : std::vector{value.text},
+                        std::back_inserter(urls));
+    }
+  }
+  return urls;
+}
+
 }  // namespace
 
 absl::Status ReportExchange::Start(const std::string& config_path, const Report& own) {
@@ -40,6 +53,7 @@ absl::Status ReportExchange::Start(const std::string& config_path, const Report&
   std::vector<ConfigError> errors;
   config_ = ReadConfigFile(config_path, "", **loader, &errors);
   if (!errors.empty()) return absl::InvalidArgumentError(FormatErrors(config_path, errors));
+  client_urls_ = ListClientUrls(config_);
   std::erase_if(config_.plugins,
                 [](const PluginSection& one) { return one.kind != "auth" && one.kind != "transport"; });
   config_.check_level = "off";
@@ -88,14 +102,21 @@ absl::Status ReportExchange::SetMembers(const EtcdMembers& members) {
   return status.ok() ? SetTransportPeers(*dialer_.plugins, member_id_, others) : status;
 }
 
+kw_tls* ReportExchange::GetClientPortTls() const {
+  kw_tls* material = nullptr;
+  kw_error error = {.size = sizeof(kw_error)};
+  return listener_.services.authenticators.GetTls("client-server", &material, &error) == KW_OK ? material
+                                                                                               : nullptr;
+}
+
 Reports ReportExchange::Exchange(const Report& own) {
   Reports reports = {{own.member_id, own}};
   const std::lock_guard lock(mutex_);
   for (const auto& [id, peer] : peers_) {
     if (clock_->MonoNs() < peer.expiry_ns) reports[id] = peer.report;
     const nlohmann::json message = {
-        {"format", kAdoptionFormat}, {"nonce", nonce_}, {"echo", peer.nonce}, {"report", own}};
-    const std::string text = '\0' + message.dump();
+        {"format", kReportFormat}, {"nonce", nonce_}, {"echo", peer.nonce}, {"report", own}};
+    const std::string text = '\0' + message.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
     const kw_frame frame = {.peer = id, .lane = KW_LANE_CONTROL, .head = ToSlice(text)};
     dialer_.plugins->transport().table.send(dialer_.plugins->transport().plugin, &frame, 1);
   }
@@ -115,7 +136,7 @@ void ReportExchange::ReceiveFrame(std::string_view frame) {
     const auto report = message.at("report").get<Report>();
     const std::lock_guard lock(mutex_);
     const auto peer = peers_.find(report.member_id);
-    if (message.at("format") != kAdoptionFormat || report.cluster_id != cluster_id_ || peer == peers_.end())
+    if (message.at("format") != kReportFormat || report.cluster_id != cluster_id_ || peer == peers_.end())
       return;
     peer->second.nonce = message.at("nonce").get<uint64_t>();
     if (message.at("echo").get<uint64_t>() != nonce_) return;

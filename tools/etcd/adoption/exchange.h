@@ -34,6 +34,10 @@ class ReportExchange {
   absl::Status SetMembers(const EtcdMembers& members);
   // Sends `own` to the members, and returns it together with their recent reports.
   Reports Exchange(const Report& own);
+  // The URLs at which the member's configuration serves clients and probes.
+  [[nodiscard]] const std::vector<std::string>& client_urls() const { return client_urls_; }
+  // Returns the TLS material for clients, which the caller releases, or null.
+  [[nodiscard]] kw_tls* GetClientPortTls() const;
   // Returns whether a running Keyway member of this cluster has sent a frame.
   [[nodiscard]] bool has_formed() const { return has_formed_; }
 
@@ -57,6 +61,7 @@ class ReportExchange {
   host::Logger* const logger_;
   uint64_t cluster_id_ = 0, member_id_ = 0;
   Config config_;
+  std::vector<std::string> client_urls_;
   kw_transport_sink sink_ = {};
   std::atomic<bool> has_formed_ = false;
   std::mutex mutex_;

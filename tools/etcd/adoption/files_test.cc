@@ -2,68 +2,17 @@
 #include <gtest/gtest.h>
 
 #include <filesystem>
+#include <fstream>
+#include <nlohmann/json.hpp>
 
 #include "adoption/adoption.h"
 #include "adoption/adoption_files.h"
-#include "adoption/etcd_copy.h"
-#include "keyway/bbolt/writer.hpp"
+#include "adoption/obstacles.h"
+#include "adoption/probe_server.h"
 #include "keyway/replace_file.hpp"
 
 namespace keyway::etcd_flags {
 namespace {
-
-using TestBuckets = std::map<std::string, std::map<std::string, std::string>>;
-
-TestBuckets MakeEtcdBuckets() {
-  return {{"meta", {{"consistent_index", std::string(7, '\0') + "\5"}, {"term", "2"}}},
-          {"members",
-           {{"1", R"({"id":1,"name":"a","peerURLs":["http://a:1"]})"},
-            {"2", R"({"id":2,"name":"b","peerURLs":["http://b:1"],"isLearner":true})"}}}};
-}
-
-absl::StatusOr<Report> ReportOn(const TestBuckets& buckets, const EtcdWal& wal = {.member_id = 1}) {
-  const auto fill = [&](bbolt::Writer* writer) {
-    for (const auto& [name, items] : buckets) {
-      writer->Begin(name);
-      for (const auto& [key, value] : items) writer->Add(key, value);
-    }
-    return writer->Finish();
-  };
-  bbolt::Writer measure, writer(fill(&measure));
-  fill(&writer);
-  bbolt::Reader reader;
-  std::string error;
-  EXPECT_TRUE(reader.Open(writer.output(), &error)) << error;
-  return MakeReport(reader, wal);
-}
-
-TEST(EtcdCopy, TrustsTheCommitIndexOnlyOfAClosedLog) {
-  EtcdWal wal = {.member_id = 1, .last_write_index = 9, .commit_index = 5};
-  EXPECT_EQ(ReportOn(MakeEtcdBuckets(), wal)->applied_index, 5U);
-  EXPECT_EQ(ReportOn(MakeEtcdBuckets(), wal)->commit_index_max, 5U);
-  wal.is_closed = false;
-  EXPECT_EQ(ReportOn(MakeEtcdBuckets(), wal)->commit_index_max, 9U);
-}
-
-TEST(EtcdCopy, TakesOnlyPromotionsFromRaftsConfiguration) {
-  TestBuckets buckets = MakeEtcdBuckets();
-  EXPECT_TRUE(ReportOn(buckets)->members.at(2).is_learner);
-  buckets["meta"]["confState"] = R"({"voters":[1,2,3]})";
-  EXPECT_EQ(ReportOn(buckets)->members.size(), 2U);
-  EXPECT_FALSE(ReportOn(buckets)->members.at(2).is_learner);
-}
-
-TEST(EtcdCopy, RefusesACorruptAlarmARemovedMemberAndAnOldEtcd) {
-  TestBuckets buckets = MakeEtcdBuckets();
-  buckets["alarm"]["\x08\x02\x10\x01"] = "";
-  EXPECT_TRUE(ReportOn(buckets).ok());
-  EXPECT_FALSE(ReportOn(buckets, {.member_id = 7}).ok());
-  buckets["alarm"]["\x08\x02\x10\x02"] = "";
-  EXPECT_FALSE(ReportOn(buckets).ok());
-  buckets = MakeEtcdBuckets();
-  buckets["meta"].erase("term");
-  EXPECT_FALSE(ReportOn(buckets).ok());
-}
 
 class AdoptedDirectory : public testing::Test {
  protected:
@@ -125,15 +74,68 @@ TEST_F(AdoptedDirectory, EtcdsMembersApplyUntilTheFlagsChangeAndTheMemberNeverBo
   Settings changed = settings;
   changed.given["initial-cluster"].value = "default=http://new:1";
   for (Settings* one : {&settings, &changed}) {
-    ASSERT_EQ(ApplyAdoptedMembers(one), absl::OkStatus());
+    ASSERT_EQ(ApplyAdoptedMembers({}, one), absl::OkStatus());
     EXPECT_EQ(one->Value("initial-cluster-state"), "existing");
   }
   EXPECT_EQ(settings.Value("initial-cluster"), "2=http://b:1,default=http://a:1");
   EXPECT_EQ(changed.Value("initial-cluster"), "default=http://new:1");
 }
 
-TEST_F(AdoptedDirectory, RefusesAFullDiskAndANewerFormat) {
-  EXPECT_TRUE(absl::IsResourceExhausted(AdoptionFiles(path, "", path / "storage").Begin(UINT64_MAX)));
+TEST_F(AdoptedDirectory, AMemberThatHasJoinedTakesItsOwnUrlFromTheFlag) {
+  settings.given["initial-advertise-peer-urls"] = {"http://localhost:2380", "--initial-advertise-peer-urls"};
+  ASSERT_EQ(Start(), absl::OkStatus());
+  ASSERT_EQ(ApplyAdoptedMembers({.is_initialized = true}, &settings), absl::OkStatus());
+  EXPECT_EQ(settings.Value("initial-cluster"), "2=http://b:1,default=http://localhost:2380");
+}
+
+TEST_F(AdoptedDirectory, TheRecordKeepsEveryFieldOfFormat1) {
+  const auto read_record = [this] { return nlohmann::json::parse(std::ifstream(path / "adoption.json")); };
+  nlohmann::json expected = read_record();
+  expected["record"]["phase"] = 2;
+  expected["record"]["imported_attempt"] = 0;
+  ASSERT_EQ(Start(), absl::OkStatus());
+  EXPECT_EQ(read_record(), expected);
+}
+
+TEST_F(AdoptedDirectory, OnlyDataThatIsCopiedOrReceivedNeedsSpace) {
+  const ImportedData half_more_than_free = {.store_bytes = std::filesystem::space(path).available / 2 * 3};
+  const AdoptionFiles in_place(path, "", path / "storage"), elsewhere(path, "", path / "other");
+  EXPECT_EQ(CheckSpace(half_more_than_free, SpaceUse::kInstallImport, in_place), absl::OkStatus());
+  EXPECT_TRUE(
+      absl::IsResourceExhausted(CheckSpace(half_more_than_free, SpaceUse::kInstallImport, elsewhere)));
+  EXPECT_TRUE(
+      absl::IsResourceExhausted(CheckSpace(half_more_than_free, SpaceUse::kReceiveSnapshot, in_place)));
+  EXPECT_TRUE(absl::IsResourceExhausted(CheckSpace(half_more_than_free, SpaceUse::kImport, in_place)));
+}
+
+TEST(AdoptionQuota, AFullStoreIsRefusedAndANearlyFullOneCausesAWarning) {
+  const auto check = [](uint64_t store_bytes, uint64_t quota_bytes) {
+    std::vector<std::string> warnings;
+    const absl::Status status =
+        CheckQuota({.store_bytes = store_bytes}, {.quota_bytes = quota_bytes}, &warnings);
+    return status.ok() ? warnings.empty() ? "fits" : "warned" : "refused";
+  };
+  EXPECT_STREQ(check(700, 1000), "fits");
+  EXPECT_STREQ(check(900, 1000), "warned");
+  EXPECT_STREQ(check(990, 1000), "refused");
+  EXPECT_STREQ(check(990, 0), "fits");
+}
+
+TEST(AdoptionProbes, LivenessPassesReadinessFailsAndClientsGetNoResponse) {
+  const auto status_of = [](const std::string& line) {
+    return AnswerProbe(line + " HTTP/1.1", "waiting").substr(0, 12);
+  };
+  for (const char* line :
+       {"GET /livez", "GET /livez?verbose", "GET /health?exclude=NOSPACE&serializable=true"})
+    EXPECT_EQ(status_of(line), "HTTP/1.1 200") << line;
+  for (const char* line :
+       {"GET /readyz", "GET /readyz/linearizable_read", "GET /health", "GET /health?serializable=false"})
+    EXPECT_EQ(status_of(line), "HTTP/1.1 503") << line;
+  for (const char* line : {"PRI *", "POST /v3/kv/range", "GET /version", "GET /livezz"})
+    EXPECT_EQ(status_of(line), "") << line;
+}
+
+TEST_F(AdoptedDirectory, RefusesANewerFormat) {
   Write("adoption.json", R"({"format":2})");
   EXPECT_TRUE(absl::IsFailedPrecondition(Start()));
 }

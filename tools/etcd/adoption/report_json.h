@@ -1,20 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The JSON of the messages between members and of adoption.json. The names of the fields are part of the format.
+// The JSON of the messages between members. adoption.json has the same form of a member. The names of the fields are part
+// of the formats.
 #pragma once
 
 #include <nlohmann/json.hpp>
 
 #include "adoption/decision.h"
 
-namespace keyway::etcd_flags {
-
-inline constexpr int kAdoptionFormat = 1;
-
 // NOLINTBEGIN(readability-identifier-naming): the library requires these function names.
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(EtcdMember, name, peer_urls, is_learner)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Report, cluster_id, member_id, applied_index, last_write_index,
-                                   commit_index_max, members, has_imported, is_sealed)
-// NOLINTEND(readability-identifier-naming)
+namespace keyway {
 
-}  // namespace keyway::etcd_flags
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(EtcdPosition, term, index)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoreFingerprint, revision, compact_revision, keys_digest, history_digest)
+
+namespace etcd_flags {
+
+// Members with different formats ignore each other, because they would choose different sources.
+inline constexpr int kReportFormat = 2;
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(EtcdMember, name, peer_urls, is_learner)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ImportedData, id, term, store_bytes, log_bytes, engine)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Report, cluster_id, member_id, term, last, applied_index, revision,
+                                   compact_revision, members, fingerprints, import, verified_import, obstacle,
+                                   is_sealed)
+
+}  // namespace etcd_flags
+}  // namespace keyway
+// NOLINTEND(readability-identifier-naming)

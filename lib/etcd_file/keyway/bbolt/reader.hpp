@@ -22,6 +22,7 @@ class Reader {
  public:
   // An item, in the order of the keys; both live as long as the file's bytes. False: no more of them.
   using Visit = std::function<bool(std::string_view key, std::string_view value)>;
+  using Choose = std::function<size_t(size_t child_count)>;
 
   // `file`: all its bytes, mapped for instance; what follows the last page is ignored. Outlives this. False: it is no
   // sound file of bbolt, for the reason in `error`.
@@ -54,9 +55,13 @@ class Reader {
   bool Has(std::string_view bucket) const { return buckets_.contains(bucket); }
   // The items of a bucket. False: it is not there, or damaged; some may have been visited.
   [[nodiscard]] bool Scan(std::string_view bucket, std::string* error, Visit visit) const {
+    return ScanLeaf(bucket, error, nullptr, std::move(visit));
+  }
+  // Visits only one leaf. For each branch on the way, `choose` gets the number of children and returns the index of one.
+  [[nodiscard]] bool ScanLeaf(std::string_view bucket, std::string* error, Choose choose, Visit visit) const {
     const auto found = buckets_.find(bucket);
     if (found == buckets_.end()) return Fail(error, "there is no bucket \"" + std::string(bucket) + "\"");
-    Walk walk{.error = error, .pages_left = page_count_, .visit = std::move(visit)};
+    Walk walk{.error = error, .pages_left = page_count_, .visit = std::move(visit), .choose = std::move(choose)};
     const uint64_t root = Number<uint64_t>(found->second, 0);
     if (root != 0) return VisitPage(root, 0, &walk);
     return VisitElements(0, found->second.substr(kBucketBytes), 0, &walk);
@@ -71,6 +76,7 @@ class Reader {
     bool is_root = false;     // Its items are buckets.
     uint64_t pages_left = 0;  // More would be the same ones again.
     Visit visit = {};
+    Choose choose = {};  // If it is empty, all children are visited.
     bool is_over = false;
     std::string_view last_key = {};
   };
@@ -149,7 +155,9 @@ class Reader {
       return Fail(*walk, page, "is neither branch nor leaf");
     if (count > (bytes.size() - kHeadBytes) / kElementBytes)
       return Fail(*walk, page, "has too many elements");
-    for (size_t i = 0; i < count && !walk->is_over; ++i) {
+    const bool takes_one = !is_leaf && count != 0 && walk->choose != nullptr;
+    const size_t first = takes_one ? walk->choose(count) % count : 0, end = takes_one ? first + 1 : count;
+    for (size_t i = first; i < end && !walk->is_over; ++i) {
       const std::string_view from_here = bytes.substr(kHeadBytes + i * kElementBytes);
       const uint64_t position = Number<uint32_t>(from_here, is_leaf ? 4 : 0);
       const uint64_t key_bytes = Number<uint32_t>(from_here, is_leaf ? 8 : 4);

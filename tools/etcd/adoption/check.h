@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// --check-adoption: reports what would stop an adoption, while etcd still runs. It writes nothing, and takes no lock.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "config.h"
+#include "data_dir.h"
+
+namespace keyway::etcd_flags {
+
+// Returns what keywayd finds wrong with the plan's configuration, or an empty text.
+using ReviewPlan = std::function<std::string(const Plan&)>;
+
+// Prints the report, and returns the exit code: 1 if there is an obstacle.
+int CheckAdoption(const Settings& settings, const Outside& outside, const DataDir& data_dir,
+                  const ReviewPlan& review);
+
+}  // namespace keyway::etcd_flags
