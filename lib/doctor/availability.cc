@@ -168,7 +168,8 @@ void CheckQuorum(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& each : survey.members) {
     if (each.answers()) continue;
     diagnosis->Skip(kMeasuredPromises, each.name() + " does not answer");
-    if (CheckSilencedBySnapshot(survey, each, diagnosis)) continue;
+    if (survey.adoptions.contains(each.endpoint) || CheckSilencedBySnapshot(survey, each, diagnosis))
+      continue;
     const auto has_broken_link = [&](const MemberView& peer) { return IsSilencedByLink(survey, each, peer); };
     if (std::ranges::none_of(survey.members, has_broken_link))
       ReportSilentMember(each, 2 * healthy > voters, diagnosis);

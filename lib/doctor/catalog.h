@@ -48,6 +48,7 @@ static_assert(std::size(kPromiseKinds) == static_cast<size_t>(Promise::kNone));
 enum class Cause : uint8_t {
   kClusterSplit,
   kPrimarySiteLost,
+  kAdoptionPending,
   kNoQuorum,
   kMemberDamaged,
   kMigrationFence,
@@ -126,6 +127,7 @@ struct FindingKind {
 inline constexpr FindingKind kFindingKinds[] = {
     {Cause::kClusterSplit, "cluster_split", Promise::kHistory, kCritical},
     {Cause::kPrimarySiteLost, "primary_site_lost", Promise::kQuorum, kCritical},
+    {Cause::kAdoptionPending, "adoption_pending", Promise::kQuorum, kCritical},
     {Cause::kNoQuorum, "no_quorum", Promise::kQuorum, kCritical},
     {Cause::kMemberDamaged, "member_damaged", Promise::kRedundancy, kCritical},
     {Cause::kMigrationFence, "migration_fence", Promise::kRequests, kCritical},

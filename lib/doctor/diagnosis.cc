@@ -13,25 +13,27 @@ namespace {
 // Where a cause has its consequences: on its own subject, on the members of its site, or anywhere.
 enum class Reach : uint8_t { kSubject, kSite, kCluster };
 
+using CauseSet = __uint128_t;
+
 template <typename... Causes>
-constexpr uint64_t MakeCauseSet(Causes... causes) {
-  static_assert(std::size(kFindingKinds) <= 64);
-  return ((uint64_t{1} << static_cast<unsigned>(causes)) | ...);
+constexpr CauseSet MakeCauseSet(Causes... causes) {
+  static_assert(std::size(kFindingKinds) <= 128);
+  return ((CauseSet{1} << static_cast<unsigned>(causes)) | ...);
 }
 
 struct Consequences {
   Cause cause;
   Reach reach;
-  uint64_t effects;
+  CauseSet effects;
 };
 
-constexpr uint64_t kUnsteadyService = MakeCauseSet(Cause::kMemberUnstable, Cause::kRequestsSlow);
-constexpr uint64_t kSlowService =
+constexpr CauseSet kUnsteadyService = MakeCauseSet(Cause::kMemberUnstable, Cause::kRequestsSlow);
+constexpr CauseSet kSlowService =
     kUnsteadyService | MakeCauseSet(Cause::kMemberLagging, Cause::kReadsFailing, Cause::kRequestsFailing);
-constexpr uint64_t kNoService = kSlowService | MakeCauseSet(Cause::kMemberCutOff, Cause::kPeerLinkDown);
-constexpr uint64_t kNoBackup = MakeCauseSet(Cause::kBackupFailing, Cause::kBackupStale);
-constexpr uint64_t kLateReport = MakeCauseSet(Cause::kNotChecked);
-constexpr uint64_t kSlowMachine = MakeCauseSet(Cause::kDiskSlow, Cause::kThreadSaturated);
+constexpr CauseSet kNoService = kSlowService | MakeCauseSet(Cause::kMemberCutOff, Cause::kPeerLinkDown);
+constexpr CauseSet kNoBackup = MakeCauseSet(Cause::kBackupFailing, Cause::kBackupStale);
+constexpr CauseSet kLateReport = MakeCauseSet(Cause::kNotChecked);
+constexpr CauseSet kSlowMachine = MakeCauseSet(Cause::kDiskSlow, Cause::kThreadSaturated);
 
 // No chain of these rows may lead back to its start.
 constexpr Consequences kConsequences[] = {
@@ -39,6 +41,7 @@ constexpr Consequences kConsequences[] = {
      kNoService | MakeCauseSet(Cause::kMemberUnreachable, Cause::kBackupAmbiguous)},
     {Cause::kPrimarySiteLost, Reach::kCluster, MakeCauseSet(Cause::kNoQuorum)},
     {Cause::kPrimarySiteLost, Reach::kSite, MakeCauseSet(Cause::kMemberDown)},
+    {Cause::kAdoptionPending, Reach::kCluster, MakeCauseSet(Cause::kNoQuorum)},
     {Cause::kNoQuorum, Reach::kCluster,
      kNoService | kNoBackup |
          MakeCauseSet(Cause::kLearnerNotPromoted, Cause::kBackupUnattended, Cause::kNotChecked)},

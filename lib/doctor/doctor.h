@@ -79,8 +79,10 @@ struct Survey {
   std::map<std::string, etcdserverpb::StatusResponse> led_endpoints;
   std::map<std::string, std::string> strangers;  // Endpoints without an answer that no member has, and why.
   std::vector<MemberView> outsiders;             // Such endpoints that do report a status with errors.
-  std::vector<keywaypb::SiteStatus> sites;       // The primary site comes first.
-  std::string inspection_error;                  // Why a part of the survey is missing.
+  std::map<std::string, std::string>
+      adoptions;  // Endpoints that are adopting etcd's data, and what they are doing.
+  std::vector<keywaypb::SiteStatus> sites;  // The primary site comes first.
+  std::string inspection_error;             // Why a part of the survey is missing.
   bool is_partial = false;  // `members` leaves some members out, so the quorum cannot be judged.
   keywaypb::ListSettingsResponse settings;        // It is empty for etcd and for releases without settings.
   std::vector<keywaypb::Finding> known_findings;  // Those of one member, which knows since when they exist.

@@ -96,7 +96,14 @@ void CheckEndpoints(const Survey& survey, Diagnosis* diagnosis) {
                    "Look for waiting_for_cluster or name_refused in its log. See "
                    "/usr/share/doc/keyway/operate/troubleshooting.md");
   }
+  for (const auto& [endpoint, activity] : survey.adoptions) {
+    diagnosis->Add(
+        Cause::kAdoptionPending, endpoint, "is adopting etcd's data, and is " + activity,
+        "It serves when every voter runs Keyway and the data is converted. Replace etcd on the remaining "
+        "voters, or wait. See /usr/share/doc/keyway/start/migrate-from-etcd.md");
+  }
   for (const auto& [endpoint, error] : survey.strangers) {
+    if (survey.adoptions.contains(endpoint)) continue;
     diagnosis->Add(Cause::kEndpointUnknown, endpoint,
                    "does not answer, and is not the client URL of any member: " + error,
                    std::string("Correct --endpoints, unless a node should run there. ").append(kHowToStart));

@@ -286,6 +286,33 @@ void ReadQuotaPrefixes(const Context& context, Survey* survey) {
     survey->quota_prefixes[quota.id()] = quota.prefix().empty() ? "all keys" : QuoteForTerminal(quota.prefix());
 }
 
+// Fills in `adoptions`. A launcher that is adopting etcd's data answers no gRPC, but has a page about itself.
+void ReadAdoptions(Context context, const std::vector<MemberList>& lists, Survey* out) {
+  std::map<std::string, std::string> silent;  // By address, because a member's URL and an endpoint may be spelled differently.
+  for (const MemberList& list : lists) {
+    if (list.code != kOk) silent[WithoutScheme(list.endpoint)] = list.endpoint;
+  }
+  for (const MemberView& view : out->members) {
+    if (!view.answers() && !view.endpoint.empty()) silent[WithoutScheme(view.endpoint)] = view.endpoint;
+  }
+  // Most of these endpoints are down, and have already been waited for.
+  context.command_timeout = context.dial_timeout = std::min<std::chrono::nanoseconds>(context.dial_timeout, std::chrono::seconds(1));
+  std::map<std::string, std::future<std::string>> pages;
+  for (const auto& item : silent) {
+    pages[item.second] = std::async(std::launch::async, [&context, &item] {
+      std::string page, error;
+      return HttpGet(context, item.second, "/keyway/adoption", &page, &error) == kOk ? page : "";
+    });
+  }
+  const auto is_control = [](char byte) { return static_cast<unsigned char>(byte) < ' '; };
+  for (auto& [endpoint, page] : pages) {
+    // Another server may answer every path with a page of its own.
+    const std::string activity = page.get();
+    if (!activity.empty() && activity.front() != '<' && std::ranges::none_of(activity, is_control))
+      out->adoptions[endpoint] = activity;
+  }
+}
+
 // What to do if nobody lists the members for these reasons.
 std::string AdviceFor(const std::string& errors) {
   const std::pair<const char*, std::string> known[] = {
@@ -340,7 +367,8 @@ int TakeSurvey(const Context& context, Survey* out) {
     endpoints[list.response.header().member_id()].push_back(list.endpoint);
   }
   const MemberList* const chosen = Choose(*out, lists);
-  if (chosen == nullptr && !out->clusters.empty()) {
+  if (chosen == nullptr) ReadAdoptions(context, lists, out);
+  if (chosen == nullptr && (!out->clusters.empty() || !out->adoptions.empty())) {
     FindStrangers(context, lists, out);
     return kOk;
   }
@@ -356,6 +384,7 @@ int TakeSurvey(const Context& context, Survey* out) {
                                out->cluster_id, std::cref(places)));
   }
   for (auto& one : asked) out->members.push_back(one.get());
+  ReadAdoptions(context, lists, out);
   ReadSettings(context, out);
   ReadInspection(context, out);
   ReadQuotaPrefixes(context, out);
