@@ -56,6 +56,7 @@ def export_member(node: Any) -> tuple[int, int, pathlib.Path]:
 def return_to_etcd(cluster: Any) -> None:
     stop_together(cluster)
     _, _, newest = max(map(export_member, cluster))
+    cluster.token = f"return-{os.urandom(4).hex()}"  # The term starts again, so the cluster needs a new ID.
     members = ",".join(f"{node.name}={node.peer_url}" for node in cluster)
     for node in cluster:
         node.data_dir.rename(node.directory / f"keyway-{os.urandom(4).hex()}")
@@ -70,6 +71,7 @@ def return_to_etcd(cluster: Any) -> None:
             node.name,
         ]
         command += ["--initial-cluster", members, "--initial-advertise-peer-urls", node.peer_url]
+        command += ["--initial-cluster-token", cluster.token]
         subprocess.run(command, capture_output=True, check=True)
     for node in cluster:
         start_program(node, peers.etcd())
