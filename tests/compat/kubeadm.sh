@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # kubeadm makes a control plane of three nodes whose etcd is Keyway, loses one of the etcds, upgrades a node and resets
 # another: kubeadm.sh PROGRAMS IMAGE. With KEYWAY_STATIC_POD=1, the first node starts from packaging/kubernetes/etcd.yaml.
+# With KEYWAY_ADOPTION_PROGRAMS, the control plane starts on etcd instead, and goes through kubeadm_adoption.sh.
 # PROGRAMS: the folder with those of Kubernetes. IMAGE: Keyway's, of `make package`.
 # Needs root and the Debian packages containerd and iproute2. The nodes are namespaces of this machine, which stays as it is.
 set -euo pipefail
@@ -91,8 +92,14 @@ kubernetes_image() {
   cp "$PROGRAMS"/kube-{apiserver,controller-manager,scheduler} "$root/usr/local/bin"
   cp /lib64/ld-linux-x86-64.so.2 /lib/x86_64-linux-gnu/lib{c.so.6,resolv.so.2,pthread.so.0} "$root/lib64"
   echo 'int pause(void); int main(void) { return pause(); }' | gcc -static -x c - -o "$root/pause"
+  if [ -n "$ADOPTION" ]; then
+    cp "$ADOPTION/etcd/etcd" "$root/usr/local/bin"
+    names=$IMAGES
+  else
+    names=$(grep -v /etcd: <<<"$IMAGES")
+  fi
   tar --create --directory="$root" --file="$WORK/image/layer.tar" .
-  names=$(grep -v /etcd: <<<"$IMAGES" | sed 's/.*/"&"/' | paste --serial --delimiters=,)
+  names=$(sed 's/.*/"&"/' <<<"$names" | paste --serial --delimiters=,)
   cat >"$WORK/image/config.json" <<END
 {"architecture": "amd64", "os": "linux", "config": {"Env": ["PATH=/usr/local/bin"], "Entrypoint": ["/pause"]},
  "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum <"$WORK/image/layer.tar" | cut --delimiter=' ' --fields=1)"]}}
@@ -104,6 +111,8 @@ END
 export PATH=$PROGRAMS:$PATH
 sed "s/^kind: ClusterConfiguration/&\nkubernetesVersion: $(kubeadm version --output=short)\ncontrolPlaneEndpoint: cp1:6443/" \
   "$(dirname "$0")/../../packaging/kubernetes/kubeadm.yaml" >"$WORK/kubeadm.yaml"
+ADOPTION=${KEYWAY_ADOPTION_PROGRAMS-}
+if [ -n "$ADOPTION" ]; then sed --in-place '/^etcd:/,$d' "$WORK/kubeadm.yaml"; fi
 IMAGES=$(kubeadm config images list --config "$WORK/kubeadm.yaml")
 PAUSE=$(grep /pause: <<<"$IMAGES")
 export PAUSE
@@ -120,6 +129,7 @@ for i in 1 2 3; do
   ip link set cp$i master nodes up
   until on cp$i ctr version &>/dev/null; do sleep 0.2; done
   on cp$i ctr --namespace k8s.io images import - <"$WORK/kubernetes.tar"
+  if [ -n "$ADOPTION" ]; then continue; fi
   on cp$i ctr --namespace k8s.io images import - <"$IMAGE"
   on cp$i ctr --namespace k8s.io images tag docker.io/library/keyway:latest "$(grep /etcd: <<<"$IMAGES")"
 done
@@ -146,6 +156,11 @@ for node in cp2 cp3; do
 done
 
 on cp1 kubectl create configmap kept
+if [ -n "$ADOPTION" ]; then
+  . "$(dirname "$0")/kubeadm_adoption.sh"
+  exit
+fi
+
 on cp1 ctr --namespace k8s.io tasks kill --signal SIGKILL \
   "$(on cp1 ctr --namespace k8s.io containers list --quiet 'labels."io.kubernetes.container.name"==etcd')"
 on cp1 kubectl --namespace kube-system wait pod/etcd-cp1 --for='jsonpath={.status.containerStatuses[0].restartCount}=1' --timeout=120s

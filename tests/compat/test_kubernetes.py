@@ -66,13 +66,38 @@ def test_the_pod_that_kubeadm_makes_is_understood(need, tmp_path):
     assert 'data_dir = "/var/lib/keyway"' in printed.stdout
 
 
-@pytest.mark.skipif("KEYWAY_KUBEADM" not in os.environ, reason="KEYWAY_KUBEADM=1 runs it, as root, after `make package`")
+def run_kubeadm(need):
+    image = paths.BUILD / "package" / "keyway-image.tar"
+    subprocess.run([paths.ROOT / "tests" / "compat" / "kubeadm.sh", need(peers.kubernetes), image], check=True)
+
+
+needs_kubeadm = pytest.mark.skipif(
+    "KEYWAY_KUBEADM" not in os.environ, reason="KEYWAY_KUBEADM=1 runs it, as root, after `make package`"
+)
+
+
+@needs_kubeadm
 @pytest.mark.parametrize("static_pod", ["", "1"], ids=["generated", "hand-written"])
 @pytest.mark.disk
 def test_kubeadm_makes_a_control_plane_of_three_nodes(need, monkeypatch, static_pod):
     monkeypatch.setenv("KEYWAY_STATIC_POD", static_pod)
-    image = paths.BUILD / "package" / "keyway-image.tar"
-    subprocess.run([paths.ROOT / "tests" / "compat" / "kubeadm.sh", need(peers.kubernetes), image], check=True)
+    run_kubeadm(need)
+
+
+@needs_kubeadm
+@pytest.mark.disk
+def test_a_kubeadm_cluster_goes_from_etcd_to_keyway_and_back(need, monkeypatch, tmp_path):
+    programs = {
+        "etcd/etcd": need(peers.etcd_3_6),
+        "etcd/etcdutl": need(peers.etcdutl_3_6),
+        "keyway/etcd": ETCD,
+        "keyway/etcdutl": paths.KEYWAYCTL,
+    }
+    for name, program in programs.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).symlink_to(program)
+    monkeypatch.setenv("KEYWAY_ADOPTION_PROGRAMS", str(tmp_path))
+    run_kubeadm(need)
 
 
 @pytest.mark.skipif("KEYWAY_KUBERNETES" not in os.environ, reason="KEYWAY_KUBERNETES=1 builds them, for minutes")

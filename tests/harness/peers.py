@@ -170,6 +170,11 @@ def etcdutl():
 
 
 @functools.cache
+def etcdutl_3_6():
+    return go_build("etcdutl-3.6", "go.etcd.io/etcd/etcdutl/v3", ETCD_3_6_SOURCES)
+
+
+@functools.cache
 def go_tour():
     return go_build("tour-go", "./tour")
 
