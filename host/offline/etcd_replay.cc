@@ -176,6 +176,10 @@ absl::Status EtcdReplay::AddTransaction(std::string_view body, const Sender& sen
   kw_txn txn = {};
   if (api_etcd::DecodeTxn(ToSlice(body), &arena, &txn, &info) != api_etcd::Decoded::kOk)
     return absl::UnimplementedError("a transaction that is malformed or has too many operations");
+  // Every release of etcd 3.7 checks the permissions as the kernel does.
+  constexpr uint64_t kStrictMinorVersion = 7;
+  if (minor_version_ >= kStrictMinorVersion && (full_members_.empty() || !HasPut(txn)))
+    return AppendTransaction(txn, sender.caller);
   const auto is_accepted = [&](const kw_txn& checked) {
     return (full_members_.empty() || !HasPut(checked)) && IsSurelyPermitted(checked, sender);
   };

@@ -31,6 +31,7 @@ class EtcdReplay {
     return users_.Restore(id, value);
   }
   void NoteKey(std::string_view key, int64_t lease);
+  void SetMinorVersion(uint64_t minor) { minor_version_ = minor; }  // Of etcd's cluster, such as 5 for 3.5.
   void RaiseNoSpace(uint64_t member_id) { full_members_.insert(member_id); }
 
   // Takes an etcdserverpb.InternalRaftRequest. An error says what kind of request it is that cannot be applied.
@@ -55,6 +56,7 @@ class EtcdReplay {
   std::string* GetOpenEntry();
 
   const int64_t lease_ttl_min_s_;
+  uint64_t minor_version_ = 0;
   auth::Users users_;
   std::set<uint64_t> full_members_;  // Those with a NOSPACE alarm.
   // All keys that each lease may hold. Only permissions need them, so imported keys are left out if there are no users.

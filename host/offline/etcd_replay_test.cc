@@ -123,6 +123,8 @@ TEST_F(EtcdReplayTest, ATransactionIsRefusedOnlyIfReleasesOfEtcdDisagreeAboutIt)
   EXPECT_EQ(Add(EtcdTxn(PutOp("other", WireNumber(3, 1))), "root"), "trusted");
   EXPECT_EQ(Add(EtcdTxn(PutOp("mine", WireNumber(3, 1))), "alice"), "refused")
       << "now the first lease does too";
+  replay.SetMinorVersion(7);
+  EXPECT_EQ(Add(EtcdTxn(NestedOp(PutOp("other"))), "alice"), "alice");
 }
 
 }  // namespace

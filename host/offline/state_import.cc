@@ -102,9 +102,11 @@ bool StateImport::Take(std::string_view item, std::string* error) {
     case 't':
       is_sound = TakeRecord(&reader, kind == 't');
       break;
-    case 'a':
-      is_sound = replay_.has_value();
-      if (is_sound) replay_->RaiseNoSpace(reader.Varint());
+    case 'm':
+      is_sound = replay_.has_value() && TakeEtcdMember(&reader);
+      break;
+    case 's':
+      is_sound = replay_.has_value() && TakeEtcdStatus(&reader);
       break;
     case 'w':
       if (replay_.has_value()) return TakeEtcdRequest(&reader, error);
@@ -253,6 +255,24 @@ bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {
   batch_.PutRecord(revision, record);
   last_ = revision;
   if (replay_.has_value()) replay_->NoteKey(fields.key, fields.lease);
+  return true;
+}
+
+// Clients discover the members by these attributes, also while a member is down.
+bool StateImport::TakeEtcdMember(Reader* reader) {
+  const Member* const known = members_.Find(reader->Varint());
+  if (known == nullptr) return false;
+  Member member = *known;
+  if (reader->Varint() == 0) member.name.clear();
+  for (uint64_t left = reader->Varint(); left != 0 && reader->ok(); --left)
+    member.client_urls.emplace_back(reader->Bytes());
+  if (!NormalizeUrls(&member.client_urls).ok()) member.client_urls.clear();  // As when the member publishes them.
+  return members_.RestoreMember(EncodeMember(member));
+}
+
+bool StateImport::TakeEtcdStatus(Reader* reader) {
+  replay_->SetMinorVersion(reader->Varint());
+  for (uint64_t left = reader->Varint(); left != 0 && reader->ok(); --left) replay_->RaiseNoSpace(reader->Varint());
   return true;
 }
 

@@ -15,8 +15,9 @@
 //   c rule       kind | name | value
 //   k version    revision | sub | mvccpb.KeyValue
 //   t tombstone  revision | sub | key
-//   a alarm      member with a NOSPACE alarm                  Only an adopted etcd has these two kinds, after its records.
-//   w request    index in etcd's WAL | InternalRaftRequest    The requests become committed log entries.
+//   m member     ID | 1 if it has ever started | count of client URLs, each
+//   s status     etcd's minor version | count of members with a NOSPACE alarm, each
+//   w request    index in etcd's WAL | InternalRaftRequest. Only an adopted etcd has these three kinds, after its records
 //   e end
 //
 // The head comes first, versions and tombstones ascend. The cluster's id comes from the backup's name, too: who was
@@ -70,6 +71,8 @@ class StateImport {
   bool TakeRule(Reader* reader);
   void PutRule(const kw_rule& rule);
   bool TakeRecord(Reader* reader, bool is_tombstone);
+  bool TakeEtcdMember(Reader* reader);
+  bool TakeEtcdStatus(Reader* reader);
   bool TakeEtcdRequest(Reader* reader, std::string* error);
   bool WriteLog(std::string* error);
   void Put(Table table, uint64_t id, std::string_view value);

@@ -134,10 +134,12 @@ TEST_F(StateImportTest, AnAdoptedEtcdKeepsItsTermAndItsRequestsAreCommittedEntri
   const std::unique_ptr<TestMember> member = New("a");
   Recovered found;
 
-  ASSERT_EQ(Import(member.get(), {head, Root(), Item('w', {31}, compaction), "e"}), "");
+  ASSERT_EQ(Import(member.get(), {head, Root(), Item('m', {2, 0, 1}, "http://b:2"), Item('w', {31}, compaction), "e"}), "");
   ASSERT_EQ(Start(member.get(), &found), "");
 
   EXPECT_EQ(member->self.identity.cluster_id, 77U);
+  EXPECT_EQ(member->state.members.Find(2)->name, "");
+  EXPECT_EQ(member->state.members.Find(2)->client_urls, std::vector<std::string>{"http://b:2"});
   EXPECT_EQ(found.log.hard_state.term, 12U);
   ASSERT_EQ(found.log.entries.size(), 1U);
   EXPECT_EQ(found.log.hard_state.commit, found.log.entries[0].index);

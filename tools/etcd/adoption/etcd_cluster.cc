@@ -210,14 +210,19 @@ std::optional<EtcdCluster> FindV2Start(const std::string& snap_dir, const EtcdWa
 
 }  // namespace
 
+uint64_t ReadMinorVersion(const EtcdBuckets& buckets) {
+  const std::string version = GetItem(buckets, "cluster", "clusterVersion");
+  return version.starts_with("3.") ? std::strtoull(&version[2], nullptr, 10) : 0;
+}
+
 absl::StatusOr<EtcdCluster> RecoverEtcdCluster(const EtcdClusterSources& sources, const EtcdWal& wal) {
   // A cluster that has just begun has no version, and is still in its first WAL file.
-  const std::string version = GetItem(sources.buckets, "cluster", "clusterVersion");
-  const bool is_3_5 = version.starts_with("3.") && std::atoi(&version[2]) <= 5;
+  const uint64_t version = ReadMinorVersion(sources.buckets);
+  const bool is_3_5 = version == 5;
   try {
     uint64_t index = 0;
     std::optional<EtcdCluster> cluster;
-    if (is_3_5 || version.empty()) cluster = FindV2Start(sources.snap_dir, wal, &index);
+    if (is_3_5 || version == 0) cluster = FindV2Start(sources.snap_dir, wal, &index);
     if (!cluster.has_value() && is_3_5)
       return absl::DataLossError("no intact .snap file in " + sources.snap_dir +
                                  " fits etcd's WAL, so the members are unknown");

@@ -36,6 +36,9 @@ struct EtcdClusterSources {
   uint64_t learners_max = 1;  // --max-learners, which etcd 3.5 lacks.
 };
 
+// Returns 5 for a cluster of etcd 3.5, or 0 if the cluster has just begun.
+uint64_t ReadMinorVersion(const EtcdBuckets& buckets);
+
 // Returns the cluster as of the WAL's last entry.
 absl::StatusOr<EtcdCluster> RecoverEtcdCluster(const EtcdClusterSources& sources, const EtcdWal& wal);
 

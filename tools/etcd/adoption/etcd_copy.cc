@@ -87,8 +87,8 @@ absl::Status EtcdCopy::ReadDatabase(const MappedFile& file, EtcdClusterSources* 
       return absl::DataLossError(database_path_ + " is damaged: " + error);
   }
   sources->applied_index = ReadMetaNumber(sources->buckets, "consistent_index");
-  const std::string version = sources->buckets["cluster"]["clusterVersion"];
-  const bool is_old = version.starts_with("3.") && std::atoi(&version[2]) < 5;
+  minor_version_ = ReadMinorVersion(sources->buckets);
+  const bool is_old = minor_version_ != 0 && minor_version_ < 5;
   if (!sources->buckets["meta"].contains("term") && (sources->applied_index != 0 || is_old)) {
     return absl::FailedPreconditionError(
         "the database does not record how current it is, as in etcd 3.4 and earlier. Run etcd 3.5 or later "
@@ -155,11 +155,18 @@ std::string EtcdCopy::EncodeTail() const {
     PutFixed32(&items, static_cast<uint32_t>(item.size()));
     items += item;
   };
-  for (const uint64_t id : full_members_) {
-    std::string item = "a";
-    PutVarint(&item, id);
+  for (const auto& [id, member] : report_.members) {
+    std::string item = "m";
+    for (const uint64_t number : {id, uint64_t{!member.name.empty()}, uint64_t{member.client_urls.size()}})
+      PutVarint(&item, number);
+    for (const std::string& url : member.client_urls) PutBytes(&item, url);
     append(item);
   }
+  std::string status = "s";
+  PutVarint(&status, minor_version_);
+  PutVarint(&status, full_members_.size());
+  for (const uint64_t id : full_members_) PutVarint(&status, id);
+  append(status);
   for (const EtcdEntry& entry : wal_.entries) {
     if (entry.position.index <= report_.applied_index || !IsV3Request(entry)) continue;
     std::string item = "w";

@@ -44,7 +44,7 @@ class EtcdCopy {
   [[nodiscard]] const std::vector<std::string>& warnings() const { return warnings_; }
   [[nodiscard]] const std::vector<std::string>& v2_keys() const { return v2_keys_; }
 
-  // Returns the requests that the database lacks, as the last items of host/offline/state_import.h, with their lengths.
+  // Returns what the import does not take from the database, as the last items of host/offline/state_import.h, with their lengths.
   [[nodiscard]] std::string EncodeTail() const;
   // Returns `ranges` with their digests. It reads all keys.
   [[nodiscard]] absl::StatusOr<std::vector<StoreFingerprint>> ComputeFingerprints(
@@ -64,6 +64,7 @@ class EtcdCopy {
   bbolt::Reader database_;
   EtcdWal wal_;
   Report report_;
+  uint64_t minor_version_ = 0;
   std::set<uint64_t> full_members_;  // Those with a NOSPACE alarm.
   std::vector<std::string> warnings_, v2_keys_;
 };

@@ -39,8 +39,6 @@ std::string MemberJson(uint64_t id, const std::string& host, const char* more = 
                       "}");
 }
 
-constexpr std::string_view kEmptyTail("\1\0\0\0e", 5);
-
 enum ChangeType : uint8_t { kAddNode = 0, kRemoveNode = 1, kUpdateNode = 2, kAddLearner = 3 };
 
 // The directory of member 1, whose database has applied entry 5.
@@ -183,7 +181,7 @@ TEST_F(EtcdFiles, AReceivedSnapshotReplacesTheDatabaseAndTheEntriesThatContradic
   ASSERT_EQ(Open(), absl::OkStatus());
   EXPECT_TRUE(copy->database_path().ends_with(".snap.db"));
   EXPECT_EQ(copy->report().last, (EtcdPosition{3, 8}));
-  EXPECT_EQ(copy->EncodeTail(), kEmptyTail);
+  EXPECT_FALSE(HasInTail("stale"));
 }
 
 TEST_F(EtcdFiles, MemberChangesInTheWalApplyUnlessEtcdWouldRejectThem) {
@@ -223,7 +221,7 @@ TEST_F(EtcdFiles, Release35HasItsMembersAndV2KeysInTheSnapFileAndTheWal) {
   AddV2Request(10, "DELETE", "/old", BytesField(6, "a condition"));
   EXPECT_EQ(ListMembers(), "1=http://moved:1 ");
   EXPECT_EQ(copy->v2_keys(), (std::vector<std::string>{"/dir2", "/old"}));
-  EXPECT_EQ(copy->EncodeTail(), kEmptyTail);
+  EXPECT_FALSE(HasInTail("/dir"));
 }
 
 TEST_F(EtcdFiles, WarnsOfWhatIsDroppedAndRefusesACorruptAlarmAndAnOldEtcd) {
@@ -231,7 +229,7 @@ TEST_F(EtcdFiles, WarnsOfWhatIsDroppedAndRefusesACorruptAlarmAndAnOldEtcd) {
   buckets["cluster"]["downgrade"] = R"({"target-version":"3.5.0","enabled":true})";
   ASSERT_EQ(Open(), absl::OkStatus());
   EXPECT_EQ(copy->warnings().size(), 2U);
-  EXPECT_TRUE(HasInTail("a\2"));
+  EXPECT_TRUE(HasInTail("s\6\1\2"));
   buckets["alarm"][NumberField(1, 2) + NumberField(2, KW_ALARM_CORRUPT)] = "";
   EXPECT_TRUE(absl::IsFailedPrecondition(Open()));
   buckets.erase("alarm");
