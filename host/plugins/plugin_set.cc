@@ -323,6 +323,12 @@ std::vector<Options> PluginSet::PluginOptions() const {
   return all;
 }
 
+std::span<const kw_config_field> PluginSet::FieldsOf(size_t index) const {
+  const kw_descriptor* const descriptor = instances_[index].descriptor;
+  if (descriptor == nullptr) return {};
+  return {descriptor->fields, descriptor->field_count};
+}
+
 PluginInventory PluginSet::Inventory() const {
   std::vector<InventoryItem> items;
   for (const Instance& instance : instances_) {

@@ -16,6 +16,7 @@
 #pragma once
 
 #include <memory>
+#include <span>
 #include <string>
 #include <utility>
 #include <vector>
@@ -62,6 +63,8 @@ class PluginSet {
   absl::Status Reconfigure(size_t index, Options options);
   bool IsStarted(size_t index) const { return instances_[index].is_started; }
   const kw_descriptor& DescriptorOf(size_t index) const { return *instances_[index].descriptor; }
+  // Returns the schema of that plugin, which is empty if it could not be loaded.
+  std::span<const kw_config_field> FieldsOf(size_t index) const;
 
   // [i] belongs to config.plugins[i]; complete after a Load() without errors.
   std::vector<Options> PluginOptions() const;

@@ -9,6 +9,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "host/data/data_swap.h"
 #include "host/data/master_keys.h"
@@ -60,8 +61,12 @@ void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vecto
   CheckDeployment(config, plugins.ListenClientUrls(), errors, &warnings);
   CheckMasterKeyFile(config, errors);
   CheckStartFiles(config, errors, &warnings);
+  PrintWarnings(config, std::move(warnings));
+}
+
+void PrintWarnings(const Config& config, std::vector<ConfigError> warnings) {
   for (ConfigError& warning : warnings) warning.message.insert(0, "warning: ");
-  std::fputs(FormatErrors(config.file, warnings).c_str(), stderr);
+  std::fputs(FormatErrors(config.file, std::move(warnings)).c_str(), stderr);
 }
 
 absl::Status CheckListenUrls(const std::vector<std::string>& urls) {

@@ -22,6 +22,9 @@ std::vector<ConfigError> FindDurationWarnings(const Config& config, const Plugin
 // Adds the errors and prints the warnings that only --check-config looks for.
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors);
 
+// Prints the warnings on standard error, in the form of errors.
+void PrintWarnings(const Config& config, std::vector<ConfigError> warnings);
+
 // Fails if one of these URLs has an IP address and a port that cannot be bound.
 absl::Status CheckListenUrls(const std::vector<std::string>& urls);
 

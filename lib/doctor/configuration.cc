@@ -8,6 +8,7 @@
 
 #include "doctor/rules.h"
 #include "doctor/settings.h"
+#include "text/path_warning.h"
 
 namespace keyway::doctor {
 namespace {
@@ -29,6 +30,18 @@ void CheckClock(const MemberView& member, Diagnosis* diagnosis) {
                  "has a clock that is " + std::to_string(std::abs(ahead_s)) + " s " +
                      (ahead_s < 0 ? "behind" : "ahead of") + " this machine's",
                  "Synchronize both clocks with NTP. Certificate checks and log timestamps depend on them");
+}
+
+void NoteUnexpandedPaths(const MemberView& member, const std::string& prefix, const Options& options,
+                         Diagnosis* diagnosis) {
+  for (const keywaypb::PluginOption& option : options) {
+    if (option.is_default()) continue;
+    for (const std::string& value : option.values()) {
+      if (const auto warning = FindPathWarning(value, IsPathName(option.key())))
+        diagnosis->AddNote(member.name(),
+                           "has a doubtful path in " + prefix + option.key() + ": " + *warning);
+    }
+  }
 }
 
 // Members may have other engines, but not other releases of a plugin, nor transports that do not mix.
@@ -59,6 +72,9 @@ void CheckConfiguration(const Survey& survey, Diagnosis* diagnosis) {
     if (!member.answers()) continue;
     CheckLimits(member, diagnosis);
     CheckClock(member, diagnosis);
+    NoteUnexpandedPaths(member, "", member.node_options, diagnosis);
+    for (const keywaypb::PluginInfo& plugin : member.plugins)
+      NoteUnexpandedPaths(member, plugin.section() + ".", plugin.options(), diagnosis);
     // Older releases, which lack this metric, may have no settings to report.
     if (!member.HasMetric("keyway_uptime_seconds")) continue;
     for (const keywaypb::MemberConfig& config : survey.settings.members()) {

@@ -8,7 +8,7 @@ find_library(KEYWAY_EVENT_CORE_LIBRARY event_core REQUIRED)
 
 add_library(keyway_ctl STATIC
   cli/command.cc cli/command_help.cc cli/completion.cc cli/context.cc cli/endpoint_address.cc cli/etcd_names.cc
-  cli/flag_values.cc cli/member_id.cc cli/password.cc cli/process.cc
+  cli/flag_values.cc cli/member_id.cc cli/password.cc cli/path_warnings.cc cli/process.cc
   client/client.cc client/discovery.cc client/http_get.cc client/lease_keeper.cc client/retry.cc client/rpc.cc
   client/session.cc client/socket.cc client/watcher.cc
   cluster/auth.cc cluster/cluster_history.cc

@@ -17,6 +17,7 @@
 #include "keyway/build_info.h"
 #include "output/output.h"
 #include "cli/password.h"
+#include "cli/path_warnings.h"
 #include "cluster/quota.h"
 #include "cluster/rate_limits.h"
 #include "diagnose/events.h"
@@ -224,6 +225,8 @@ int Run(const Arguments& words) {
   if (error.empty()) error = ReadEnvironment(command->parent());
   if (!error.empty()) return ReportUsageError(*command, error);
   if (const int code = CheckFlagValues(command); code != kOk) return code;
+  for (const std::string& warning : FindPathWarnings(command, arguments))
+    std::fprintf(stderr, "Warning: %s.\n", EscapeControls(warning).c_str());
   ResolveZeroTimeouts(&context);
   if (RunsAsEtcdTool()) WaitForStartingServers(&root, &context);
   Flags* const flags = &context.flags;

@@ -8,6 +8,7 @@
 #include <set>
 
 #include "config_file.h"
+#include "text/path_warning.h"
 #include "toml.h"
 
 namespace keyway::etcd_flags {
@@ -170,6 +171,18 @@ std::optional<Given> FindPathSetting(const std::string& flag, const std::vector<
   return std::nullopt;
 }
 
+void WarnOfUnexpandedPaths(Settings* settings) {
+  const auto review = [settings](const std::string& source, const std::string& path) {
+    if (const auto warning = FindPathWarning(path)) settings->warnings.push_back(source + ": " + *warning);
+  };
+  review("--config-file", settings->config_file);
+  for (const auto& [name, given] : settings->given) {
+    if (!IsPathName(name) && name != "discovery-key") continue;
+    for (const std::string& path : given.items.empty() ? std::vector{given.value} : given.items)
+      review(given.source, path);
+  }
+}
+
 }  // namespace
 
 std::string SetFlag(const Flag& flag, const std::string& value, const std::string& source, Settings* out) {
@@ -217,7 +230,12 @@ Failure ReadSettings(const std::vector<std::string>& arguments, const std::vecto
   out->wants_version = out->IsOn("version");
   if (out->wants_version) return {};
   const std::optional<Given> file = FindPathSetting("config-file", environment, *out);
-  if (!file) return ReadEnvironment(environment, out);
+  if (!file) {
+    failure = ReadEnvironment(environment, out);
+    WarnOfUnexpandedPaths(out);
+    return failure;
+  }
+  out->config_file = file->value;
   // As with etcd, the file is then all that counts. Only the flags that etcd lacks can still be given outside it.
   const std::optional<Given> base = FindPathSetting("base-config", environment, *out);
   const std::optional<Given> adopts = FindPathSetting("adopt-etcd-data", environment, *out);
@@ -234,6 +252,7 @@ Failure ReadSettings(const std::vector<std::string>& arguments, const std::vecto
   if (base) out->given["base-config"] = *base;
   const std::string error = adopts ? SetFlag(*FindFlag("adopt-etcd-data"), adopts->value, adopts->source, out) : "";
   if (!error.empty()) return {1, error};
+  WarnOfUnexpandedPaths(out);
   return failure;
 }
 

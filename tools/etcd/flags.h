@@ -67,6 +67,7 @@ struct Given {
 struct Settings {
   std::map<std::string, Given, std::less<>> given;  // By the flag's name.
   std::vector<std::string> warnings;
+  std::string config_file;  // etcd's YAML file, if `given` comes from one.
   bool wants_help = false;
   bool wants_version = false;
   bool wants_config = false;  // --print-config

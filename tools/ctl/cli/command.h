@@ -70,6 +70,7 @@ class Command {
   int Execute(const Arguments& arguments) const { return run_(arguments); }
 
   std::string name() const { return usage_.substr(0, usage_.find(' ')); }
+  const std::string& usage() const { return usage_; }
   std::string path() const { return parent_ == nullptr ? name() : parent_->path() + " " + name(); }
   bool can_run() const { return run_ != nullptr; }
   std::string HelpText() const;

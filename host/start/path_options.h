@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Finds the options of a configuration that name files or directories.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "host/plugins/plugin_set.h"
+#include "kernel/config/config.h"
+
+namespace keyway {
+
+// Returns the paths that the options and the plugins' names contain. It also works after a Load() with errors.
+std::vector<std::string> ListNamedPaths(const Config& config, const PluginSet& plugins);
+
+// Returns a warning for each path with a "~" or a variable. It also works after a Load() with errors.
+std::vector<ConfigError> FindPathWarnings(const Config& config, const PluginSet& plugins);
+
+}  // namespace keyway
