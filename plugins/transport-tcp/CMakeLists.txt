@@ -4,7 +4,7 @@ find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 
 keyway_plugin(NAME transport-tcp
   SOURCES plugin.cc transport.cc io.cc dialer.cc inbound.cc outbox.cc loop.cc resolver.cc stream.cc
-          tls.cc wire.cc cluster_token.cc compression.cc
+          tls.cc wire.cc cluster_token.cc compression.cc connection_probe.cc
   LIBS keyway_transport keyway_tls_socket OpenSSL::SSL OpenSSL::Crypto ${KEYWAY_CARES_LIBRARY} ${KEYWAY_ZSTD_LIBRARY})
 
 keyway_test(NAME transport_tcp_test TIMED tls_test.cc transport_test.cc ../../tests/abi/transport_test.cc

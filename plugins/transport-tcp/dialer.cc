@@ -117,10 +117,7 @@ void Dialer::Advance() {
       if (StartAddress(address)) return;
       continue;
     }
-    if (url_index_ >= urls_.size()) {
-      WaitBeforeRound(false);
-      return LogUnreachable();
-    }
+    if (url_index_ >= urls_.size()) return OnRoundFailed(failure_);
     url_ = urls_[url_index_++];
     Address address;
     if (NumericAddress(url_, &address)) {
@@ -147,6 +144,17 @@ void Dialer::Advance() {
       return;
     }
   }
+}
+
+void Dialer::OnRoundFailed(const std::string&) {
+  WaitBeforeRound(false);
+  LogUnreachable();
+}
+
+void Dialer::StopDialing() {
+  CloseStream();
+  urls_.clear();
+  WaitBeforeRound(false);
 }
 
 bool Dialer::StartAddress(const Address& address) {
@@ -289,11 +297,15 @@ void Dialer::ReadAnswer() {
   if (acceptor != 0 && peer_->id < KW_PEER_ALIAS_MIN && acceptor != peer_->id) {
     return Fail("member " + Hex(acceptor) + " is at this address");
   }
+  received_.erase(0, message.bytes);
+  OnWelcome(acceptor, number, message.header.lane);
+}
+
+void Dialer::OnWelcome(uint64_t acceptor, uint64_t number, uint8_t features) {
   if (acceptor == 0 && io_->IsReachedElsewhere(this))
     return Fail("a node without a member id is at this address");
-  received_.erase(0, message.bytes);
   io_->OnTokenAccepted(peer_->id);
-  GoUp(number, message.header.lane);
+  GoUp(number, features);
   if (state_ == State::kUp) HandleAnswers();
 }
 

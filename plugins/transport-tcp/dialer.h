@@ -45,6 +45,15 @@ class Dialer : public Pollable {  // [io]
   const std::vector<Url>& urls() const { return urls_; }
   const Url& url() const { return url_; }  // Of the connection, or of the last attempt.
   bool is_up() const { return state_ == State::kUp; }
+  bool IsLinkBusy() const;
+
+ protected:
+  // The peer has accepted the handshake. `acceptor` is its ID, or 0 if it has none yet.
+  virtual void OnWelcome(uint64_t acceptor, uint64_t number, uint8_t features);
+  // No address of any URL has worked. `reason` is that of the last one.
+  virtual void OnRoundFailed(const std::string& reason);
+  // Closes the connection, and dials no more until SetUrls() is called. Only these two functions may call it.
+  void StopDialing();
 
  private:
   enum class State { kWaiting, kResolving, kConnecting, kTls, kAuthenticating, kGreeting, kUp };
@@ -63,7 +72,6 @@ class Dialer : public Pollable {  // [io]
   void SendPing();
   void CheckPulse();
   bool IsUnanswered(uint64_t now_ns);
-  bool IsLinkBusy() const;
   // The current address did not work: on to the next.
   void Fail(const std::string& reason);
   // The connection that was up is no more.

@@ -13,6 +13,7 @@
 #include <set>
 #include <utility>
 
+#include "connection_probe.h"
 #include "dialer.h"
 #include "inbound.h"
 #include "keyway/resolve.hpp"
@@ -138,6 +139,7 @@ void Io::ThreadMain() {
     }
     TakePosts();
   }
+  probes_.clear();
   dialers_.clear();
   inbounds_.clear();
 }
@@ -162,6 +164,7 @@ void Io::ApplyPeers(Plan plan) {
       continue;
     }
     EndInbounds(it->first);
+    probes_.erase(it->first);
     it = dialers_.erase(it);
   }
   const bool is_renamed = std::exchange(self_id_, plan.self_id) != plan.self_id;
@@ -174,6 +177,8 @@ void Io::ApplyPeers(Plan plan) {
     if (is_renamed) dialers.Each([](Dialer& dialer) { dialer.Restart(); });
     for (const Url& url : planned.urls) uses_tls_ |= url.is_tls;
     dialers.SetUrls(std::move(planned.urls), [&] { return std::make_unique<Dialer>(this, planned.peer); });
+    if (planned.peer->id < KW_PEER_ALIAS_MIN && self_id_ != 0 && !probes_.contains(planned.peer->id))
+      probes_[planned.peer->id] = std::make_unique<ConnectionProbe>(this, planned.peer);
   }
   RefreshTls(loop_.now_ns());
   // A member that is known only now, or has other addresses, may have shown a certificate of another.
@@ -189,6 +194,10 @@ void Io::OnTime() {
   RefreshTls(now);
   for (const auto& listener : listeners_) listener->OnTime(now);
   for (const auto& [id, dialers] : dialers_) dialers.Each([&](Dialer& dialer) { dialer.OnTime(now); });
+  for (const auto& [id, probe] : probes_) {
+    probe->OnTime(now);
+    probe->ProbeIfDue(*dialers_.at(id).operator->(), probes_.size(), now);
+  }
   for (auto it = inbounds_.begin(); it != inbounds_.end();) {
     Inbound* inbound = (it++)->first;  // It may end, and leave the table.
     inbound->OnTime(now);

@@ -60,11 +60,13 @@ struct Peer {
   const uint64_t id;
   Tally sent_bytes, uncompressed_bytes, received_bytes, send_failures;
   std::atomic<uint64_t> round_trip_ns{0};
+  Gauge is_probe_failing;
   Pulse pulse;                   // [io]
   bool is_sending_part = false;  // [io] The rest of a message is on its way from there.
   Outbox outbox;                 // Last: it uses a counter.
 };
 
+class ConnectionProbe;
 class Dialer;
 class Inbound;
 class Listener;
@@ -163,6 +165,7 @@ class Io {
   // [io]
   uint64_t self_id_ = 0;
   std::map<uint64_t, Handover<Dialer, Url>> dialers_;  // By peer.
+  std::map<uint64_t, std::unique_ptr<ConnectionProbe>> probes_;  // By member.
   std::optional<std::vector<Url>> expected_;  // Empty until the first plan is applied.
   std::map<Inbound*, std::unique_ptr<Inbound>> inbounds_;
   size_t half_open_ = 0;

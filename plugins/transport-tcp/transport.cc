@@ -54,6 +54,8 @@ std::shared_ptr<Peer> Transport::NewPeer(uint64_t id) const {
                                            {{"From", hex}}));
   peer->send_failures.set_counter(Counter(host_, "etcd_network_peer_sent_failures_total",
                                           "The total number of send failures from peers.", {{"To", hex}}));
+  peer->is_probe_failing = Gauge(host_, "keyway_peer_probe_failing",
+                                 "1 while this connected peer accepts no new connection.", {{"To", hex}});
   return peer;
 }
 

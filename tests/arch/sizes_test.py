@@ -26,7 +26,7 @@ LARGER = {
     "plugins/api-etcd/tests/fake_kernel.cc FakeKernel::FakeKernel": (174, TABLE),
     "plugins/storage-lmdb/engine.h Engine": (28, "two threads and what each of them guards"),
     "plugins/transport-grpc/io.h Io": (39, LOOP),
-    "plugins/transport-tcp/io.h Io": (36, LOOP),
+    "plugins/transport-tcp/io.h Io": (37, LOOP),
     "plugins/transport-tcp/dialer.h Dialer": (29, "the peer, the round and the connection, in this order"),
     "sdk/include/keyway/kernel.h kw_reply": (31, "an ABI struct, which can only grow"),
     "sdk/include/keyway/kernel.h kw_snapshot": (28, "an ABI struct, which can only grow"),
