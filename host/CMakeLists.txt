@@ -37,7 +37,7 @@ keyway_host_library(keyway_data COLD FOLDER data
   LIBS keyway_layout keyway_offline keyway_plugin_host keyway_system)
 keyway_host_library(keyway_start COLD FOLDER start
   SOURCES client_urls.cc config_checks.cc core_options.cc readiness.cc silent_members.cc
-          start_policy.cc warnings.cc
+          path_options.cc start_policy.cc warnings.cc
   LIBS keyway_common keyway_data)
 keyway_host_library(keyway_policy LIGHT FOLDER policy
   SOURCES auto_compaction.cc autopilot.cc browse.cc change_warnings.cc history_scan.cc key_search.cc policy_host.cc
@@ -58,12 +58,13 @@ keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc
           client_tracker.cc vitals.cc directory_probe.cc
   LIBS keyway_admission keyway_api keyway_limits keyway_live_options)
+keyway_host_library(keyway_restart COLD FOLDER restart SOURCES restart_faults.cc restart_monitor.cc restart_probe.cc LIBS keyway_start)
 keyway_host_library(keyway_reports COLD FOLDER reports
   SOURCES inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
   LIBS keyway_admission keyway_telemetry keyway_times)
 keyway_host_library(keyway_host LIGHT FOLDER member
   SOURCES daemon.cc kernel_table.cc node_host.cc offline_work.cc running_node.cc ../system/last_words.cc
-  LIBS keyway_memory keyway_policy keyway_reports)
+  LIBS keyway_memory keyway_policy keyway_reports keyway_restart)
 
 keyway_test(NAME plugin_host_test
   SOURCES plugins/authenticator_chain_test.cc plugins/dist_lock_test.cc plugins/option_faults_test.cc
@@ -79,7 +80,8 @@ keyway_test(NAME host_test
           policy/change_warnings_test.cc policy/slow_leader_test.cc policy/space_guard_test.cc
           reports/inventory_json_test.cc reports/presentation_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
-          telemetry/directory_probe_test.cc ../kernel/api/kernel_test.cc
+          telemetry/directory_probe_test.cc restart/restart_schedule_test.cc
+          ../kernel/api/kernel_test.cc
   LIBS keyway_memory keyway_policy keyway_reports)
 keyway_test(NAME last_words_test SOURCES system/last_words_test.cc system/last_words.cc LIBS keyway_plugin_host)
 if(TARGET last_words_test)

@@ -28,6 +28,8 @@ pytest_plugins = ["runner.tiers", "runner.directories", "runner.stopwatch"]
 paths.WORK.mkdir(parents=True, exist_ok=True)
 # Nodes get the same defaults on every machine: one I/O thread, a cache of 256 MiB and a client buffer of 256 MiB.
 os.environ.update(KEYWAY_CPU_LIMIT="2", KEYWAY_MEMORY_LIMIT="4GiB")
+# Most tests keep their data in /dev/shm, which `doctor` would otherwise report.
+os.environ["KEYWAY_TEMPORARY_DATA"] = "true"
 
 # Whoever runs the suites in the background of a script has these ignored, and what the tests start would inherit that.
 for ignored in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):

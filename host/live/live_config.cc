@@ -11,9 +11,11 @@
 #include "absl/strings/str_join.h"
 #include "host/common/config_file.h"
 #include "host/common/machine_defaults.h"
+#include "host/common/restart_check.h"
 #include "host/live/overlay.h"
 #include "host/live/plugin_updates.h"
 #include "host/start/config_checks.h"
+#include "host/start/path_options.h"
 
 namespace keyway {
 namespace {
@@ -62,11 +64,10 @@ void LogChanges(const std::vector<OptionChange>& changes, const OptionTable& in_
   }
 }
 
-// The launcher begins its files with this comment (tools/etcd/data_dir.cc).
 bool IsGeneratedByLauncher(const std::string& path) {
   std::ifstream file(path);
   std::string line;
-  return std::getline(file, line) && line.starts_with("# Generated from etcd's flags");
+  return std::getline(file, line) && line.starts_with(kGeneratedConfigStart);
 }
 
 }  // namespace
@@ -78,6 +79,9 @@ LiveConfig::LiveConfig(const Config& config, Dependencies dependencies) : deps_(
   SetLogLevel(state_.own);
   for (const ConfigError& warning : FindDurationWarnings(config, *deps_.plugins)) {
     Log(deps_.logger, KW_LOG_WARN, "duration_ambiguous", {{"reason", warning.message}});
+  }
+  for (const ConfigError& warning : FindPathWarnings(config, *deps_.plugins)) {
+    Log(deps_.logger, KW_LOG_WARN, "path_not_expanded", {{"reason", warning.message}});
   }
 }
 
@@ -265,6 +269,8 @@ std::optional<OptionTable> LiveConfig::ReadOwnOptions(ReloadReport* report) cons
   if (faults.empty()) CheckRestoreDirectories(config, plugins, &faults);
   if (faults.empty()) {
     for (const ConfigError& warning : FindDurationWarnings(config, plugins))
+      report->warnings.push_back(warning.message);
+    for (const ConfigError& warning : FindPathWarnings(config, plugins))
       report->warnings.push_back(warning.message);
     return ListOwnOptions(config, plugins);
   }

@@ -42,9 +42,12 @@
 #include "host/start/core_options.h"
 #include "host/telemetry/disk_metrics.h"
 #include "host/common/machine_defaults.h"
+#include "host/start/path_options.h"
 #include "host/start/readiness.h"
+#include "host/restart/restart_faults.h"
 #include "host/start/warnings.h"
 #include "host/start/start_policy.h"
+#include "host/restart/restart_monitor.h"
 #include "host/telemetry/thread_metrics.h"
 #include "host/times/time_file.h"
 #include "host/data/unused_data.h"
@@ -101,14 +104,20 @@ class Daemon {
     if (VerifyDistribution(FindInstallationRoot(), "", &lock_) != kExitOk) return kExitUsage;
     lock_.Enforce(&loader_);
     std::vector<ConfigError> errors;
-    config_ = ReadConfigFile(options_.config_file, options_.data_dir, loader_, &errors);
+    std::string config_text;
+    config_ = ReadConfigFile(options_.config_file, options_.data_dir, loader_, &errors, &config_text);
+    const size_t file_error_count = errors.size();
+    const auto restart_check = options_.check_only ? RestartCheckRequest::ReadFromEnvironment() : std::nullopt;
     const bool is_offline = options_.recover || options_.restore || options_.exports;
     if (is_offline) KeepOnlyDataPlugins(&config_);
-    if (options_.check_only && !config_.data_dir.empty()) StandInForService();
+    if (options_.check_only && !restart_check && !config_.data_dir.empty()) StandInForService();
     PluginSet plugins(&config_, &loader_, &services_);
     // After a syntax error there is nothing to load.
     if (!config_.plugins.empty()) plugins.Load(&errors);
     if (!is_offline && errors.empty()) CheckRestoreDirectories(config_, plugins, &errors);
+    if (restart_check) return FinishRestartCheck(*restart_check, config_, plugins, errors, file_error_count);
+    // A node that starts logs these warnings instead. Beside an error, they explain why a file was not found.
+    if (options_.check_only || is_offline || !errors.empty()) PrintWarnings(config_, FindPathWarnings(config_, plugins));
     if (options_.check_only && errors.empty()) ReviewDeployment(config_, plugins, &errors);
     if (!errors.empty()) {
       std::fputs(FormatErrors(options_.config_file, errors).c_str(), stderr);
@@ -125,6 +134,7 @@ class Daemon {
       signals_.watch_signals(&logger_, 0, [] { _exit(kExitRuntime); }, nullptr);  // It may end anywhere.
       return WorkOffline({&options_, &config_, &plugins, &loader_, &services_, &keys_});
     }
+    restart_monitor_.emplace(RestartProbe(options_, config_, std::move(config_text), plugins), &logger_, &metrics_);
     return RunNode(&plugins);
   }
 
@@ -228,6 +238,9 @@ class Daemon {
     if (status.ok()) status = plugins->Start();
     if (!status.ok()) return HandleStartFailure(status, plugins);
     ReportDisks(config_, plugins->PluginOptions(), &metrics_);
+    // The operator of a volatile engine knows that its data does not last.
+    if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) == 0)
+      ReportVolatileDisks(config_, plugins->PluginOptions(), &logger_, &metrics_);
     core::CoreConfig core = CoreConfigOf(config_, plugins->ListenClientUrls());
     core.policy.start.was_removed = swap.HasRemovedData();
     std::vector<ConfigError> errors = CheckMemberUrls(config_, plugins->transport());
@@ -272,7 +285,7 @@ class Daemon {
     const ReplyReaper reaper;
     quota_metrics_.emplace(&metrics_, &*live_);
     thread_metrics_.emplace(&metrics_, &clock_);
-    RunningNode running(config_, std::move(core), *plugins, &services_, &*live_);
+    RunningNode running(config_, std::move(core), *plugins, &services_, &*live_, &*restart_monitor_);
     core::Node& node = running.node;
     identity_gate_.Close(node.state());
     if (!options_.ignores_cluster_settings) {
@@ -294,7 +307,9 @@ class Daemon {
     if (status.ok()) options_.on_started();
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
     const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &running.time_keeper, &logger_);
+    if (status.ok()) restart_monitor_->Start(*keys_.table());
     int code = status.ok() ? WaitForEnd(&node, running.memory, &readiness, swap) : Fail(status);
+    restart_monitor_->Stop();
     signals_.end_within(kShutdownLimitS);
     const bool had_failed = node.failed();
     waits_for_.store("the shutdown of the backup plugin");
@@ -475,6 +490,7 @@ class Daemon {
   std::optional<LiveConfig> live_;
   std::optional<QuotaMetrics> quota_metrics_;
   std::optional<ThreadMetrics> thread_metrics_;
+  std::optional<RestartMonitor> restart_monitor_;
   std::mutex mutex_;  // The core thread takes it in Wake(), so it is held only around waits.
   std::condition_variable changed_;
   bool is_woken_ = false;  // Guarded by mutex_.

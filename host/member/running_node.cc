@@ -30,7 +30,7 @@ std::unique_ptr<core::Observers> MakeObservers(const PluginSet& plugins, const N
 }  // namespace
 
 RunningNode::RunningNode(const Config& config, core::CoreConfig core, const PluginSet& plugins,
-                         NodeServices* services, LiveConfig* live)
+                         NodeServices* services, LiveConfig* live, const RestartMonitor* restart_monitor)
     : presenter(kProduct),
       time_keeper(times::ReadTimeFile(config.data_dir), core.tick_ms, services->clock, services->logger),
       vitals(services->metrics, services->clock),
@@ -44,8 +44,12 @@ RunningNode::RunningNode(const Config& config, core::CoreConfig core, const Plug
                            [services](bool) { return InventoryJson(services->ReadInventory()); });
   presenter.AddReportField("node_options", [json = FormatNodeOptionsJson(config)](bool) { return json; });
   presenter.AddReportField("settings", [live](bool is_for_admin) { return live->ViewJson(is_for_admin); });
-  presenter.AddReportField("suspects", [this, services](bool is_for_admin) {
-    return FormatTextsJson(is_for_admin ? ListSuspects(services->clock->MonoNs()) : Vitals::Suspects());
+  presenter.AddReportField("suspects", [this, services, restart_monitor](bool is_for_admin) {
+    if (!is_for_admin) return FormatTextsJson({});
+    Vitals::Suspects suspects = ListSuspects(services->clock->MonoNs());
+    if (std::string fault = restart_monitor->DescribeFault(); !fault.empty())
+      suspects["restart_fault"] = std::move(fault);
+    return FormatTextsJson(suspects);
   });
   for (const Options& options : plugins.PluginOptions()) {
     const int64_t buffer_bytes = options.Number("client_buffer_bytes");

@@ -11,6 +11,7 @@
 #include "host/memory/memory_guard.h"
 #include "host/plugins/plugin_set.h"
 #include "host/reports/node_presenter.h"
+#include "host/restart/restart_monitor.h"
 #include "host/telemetry/observers.h"
 #include "host/telemetry/vitals.h"
 #include "host/times/time_keeper.h"
@@ -21,7 +22,7 @@ namespace keyway {
 struct RunningNode {
   // `plugins` are started. All pointers are borrowed, and must outlive this object. The node is not started yet.
   RunningNode(const Config& config, core::CoreConfig core, const PluginSet& plugins, NodeServices* services,
-              LiveConfig* live);
+              LiveConfig* live, const RestartMonitor* restart_monitor);
 
   // Stops the node, and then offers the observers its last requests.
   void Stop();

@@ -1,14 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/telemetry/disk_metrics.h"
 
+#include <linux/magic.h>
 #include <pthread.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
+#include <sys/sysmacros.h>
 
 #include <algorithm>
 #include <chrono>
+#include <cstdlib>
 #include <memory>
 #include <mutex>
 #include <string>
+#include <string_view>
 #include <thread>
 #include <utility>
 
@@ -52,15 +58,57 @@ void StartDiskProbe(const std::string& section, const std::string& directory, Me
   });
 }
 
-}  // namespace
-
-void ReportDisks(const Config& config, const std::vector<Options>& options, MetricsRegistry* metrics) {
-  std::vector<std::pair<std::string, std::string>> places;  // Section, directory.
+// Returns the section and the directory of the store and of the log.
+std::vector<std::pair<std::string, std::string>> ListDataPlaces(const Config& config,
+                                                                const std::vector<Options>& options) {
+  std::vector<std::pair<std::string, std::string>> places;
   for (size_t i = 0; i < options.size(); ++i) {
     const std::string& kind = config.plugins[i].kind;
     const std::string& directory = options[i].Text("dir");
     if ((kind == "storage" || kind == "log") && !directory.empty()) places.emplace_back(kind, directory);
   }
+  return places;
+}
+
+// Returns the kind of memory that holds the directory, or an empty string if it is on a disk or that is unknown.
+std::string FindVolatileMedium(const std::string& directory) {
+  struct statfs file_system = {};
+  struct stat status = {};
+  if (statfs(directory.c_str(), &file_system) != 0 || stat(directory.c_str(), &status) != 0) return "";
+  if (file_system.f_type == TMPFS_MAGIC) return "tmpfs";
+  if (file_system.f_type == RAMFS_MAGIC) return "ramfs";
+  const std::string link =
+      "/sys/dev/block/" + std::to_string(major(status.st_dev)) + ":" + std::to_string(minor(status.st_dev));
+  std::error_code ignored;
+  const std::string device = std::filesystem::read_symlink(link, ignored).filename();
+  return device.starts_with("zram") || device.starts_with("ram") ? "/dev/" + device : "";
+}
+
+}  // namespace
+
+void ReportVolatileDisks(const Config& config, const std::vector<Options>& options, Logger* logger,
+                         MetricsRegistry* metrics) {
+  const char* const variable = std::getenv("KEYWAY_TEMPORARY_DATA");
+  if (const std::string_view value = variable == nullptr ? "" : variable; value == "true" || value == "1")
+    return;
+  for (const auto& [section, directory] : ListDataPlaces(config, options)) {
+    const std::string medium = FindVolatileMedium(directory);
+    if (medium.empty()) continue;
+    Log(logger, KW_LOG_WARN, "data_not_durable",
+        {{"dir", directory},
+         {"medium", medium},
+         {"hint",
+          "a reboot loses this data. Move it to a disk, or set KEYWAY_TEMPORARY_DATA=true if that is "
+          "intended"}});
+    Set(metrics->Gauge("keyway_disk_volatile",
+                       "1 if the directory of this configuration section is in memory.",
+                       {{"section", section}, {"medium", medium}}),
+        1);
+  }
+}
+
+void ReportDisks(const Config& config, const std::vector<Options>& options, MetricsRegistry* metrics) {
+  const auto places = ListDataPlaces(config, options);
   for (const auto& [section, directory] : places) StartDiskProbe(section, directory, metrics);
   metrics->AddCollector([places](MetricSink& sink) {
     for (const auto& [section, directory] : places) {

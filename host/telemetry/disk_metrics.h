@@ -7,6 +7,7 @@
 #include <functional>
 #include <vector>
 
+#include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
 #include "kernel/config/config.h"
 
@@ -14,6 +15,10 @@ namespace keyway {
 
 // Measures the disks at each scrape, and probes them until the process exits. options[i] belongs to config.plugins[i].
 void ReportDisks(const Config& config, const std::vector<Options>& options, MetricsRegistry* metrics);
+
+// Logs and exports the directories that a reboot would lose, unless KEYWAY_TEMPORARY_DATA says that this is intended.
+void ReportVolatileDisks(const Config& config, const std::vector<Options>& options, Logger* logger,
+                         MetricsRegistry* metrics);
 
 // Returns CoreDeps::measure_store_space. It leaves a reserve on the disk, because a full disk stops the member.
 std::function<uint64_t()> MakeStoreSpaceGauge(const Config& config, const std::vector<Options>& options);

@@ -57,6 +57,7 @@ Report Diagnose(const Survey& survey) {
   Diagnosis diagnosis(survey);
   CheckHistory(survey, &diagnosis);
   CheckAvailability(survey, &diagnosis);
+  CheckRestarts(survey, &diagnosis);
   CheckSites(survey, &diagnosis);
   CheckClients(survey, &diagnosis);
   CheckCapacity(survey, &diagnosis);

@@ -17,6 +17,7 @@ inline constexpr char kTlsPage[] = "/usr/share/doc/keyway/operate/tls.md";
 
 void CheckHistory(const Survey& survey, Diagnosis* diagnosis);
 void CheckAvailability(const Survey& survey, Diagnosis* diagnosis);
+void CheckRestarts(const Survey& survey, Diagnosis* diagnosis);
 void CheckSites(const Survey& survey, Diagnosis* diagnosis);
 void CheckClients(const Survey& survey, Diagnosis* diagnosis);
 void CheckCapacity(const Survey& survey, Diagnosis* diagnosis);

@@ -52,7 +52,8 @@ void CheckCertificates(const MemberView& member, Diagnosis* diagnosis) {
   if (member.Count("keyway_tls_files_rejected") > 0) {
     diagnosis->Add(Cause::kCertificateRejected, member.name(),
                    "rejected its changed certificate files and still uses the previous ones",
-                   "Look for tls_material_rejected in its log, which names the file and the reason");
+                   "Look for tls_material_rejected in its log, which names the file and the reason. Correct "
+                   "the file before the member restarts");
   }
 }
 

@@ -35,6 +35,7 @@ inline pid_t LaunchNode(const std::string& program, const std::string& config, i
                                  "KEYWAY_CLUSTER_STATE", "NOTIFY_SOCKET"}) {
     ::unsetenv(name);
   }
+  ::setenv("KEYWAY_TEMPORARY_DATA", "true", 1);  // The directory for temporary files may be in memory.
   if (maybe_notify_socket != nullptr) ::setenv("NOTIFY_SOCKET", maybe_notify_socket, 1);
   ::dup2(log, STDOUT_FILENO);
   ::dup2(log, STDERR_FILENO);

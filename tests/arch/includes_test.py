@@ -32,7 +32,7 @@ KERNEL = {
     "core": {"base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
 }
 # The folders of the host. Each may include those before it.
-HOST = ["policy", "plugins", "system", "common", "offline", "data", "start", "live", "admission", "memory", "times", "telemetry", "reports", "member"]
+HOST = ["policy", "plugins", "system", "common", "offline", "data", "start", "restart", "live", "admission", "memory", "times", "telemetry", "reports", "member"]
 # The kernel's headers that the running host may include, apart from base, config and plugin.
 KERNEL_FOR_HOST = {
     "kernel/api/view.h", "kernel/api/kernel.h",  # The running member.

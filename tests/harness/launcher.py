@@ -28,7 +28,7 @@ class Launched:
                 stdout=out,
                 stderr=subprocess.STDOUT,
                 cwd=log.parent,
-                env={"PATH": "/usr/bin:/bin", **(environment or {})},
+                env={"PATH": "/usr/bin:/bin", "KEYWAY_TEMPORARY_DATA": "true", **(environment or {})},
             )
 
     def output(self) -> str:

@@ -8,7 +8,7 @@ find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 
 add_library(keyway_etcd_flags STATIC flags.cc table.cc toml.cc config.cc tls.cc discovery.cc self_signed.cc
             flag_values.cc yaml_tree.cc config_file.cc members.cc data_dir.cc subprocess.cc discovery_service.cc)
-target_sources(keyway_etcd_flags PRIVATE base_file.cc log_files.cc)
+target_sources(keyway_etcd_flags PRIVATE base_file.cc log_files.cc restart_check.cc)
 target_link_libraries(keyway_etcd_flags PUBLIC keyway_common keyway_layout ZLIB::ZLIB nlohmann_json::nlohmann_json)
 target_include_directories(keyway_etcd_flags PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 target_link_libraries(keyway_etcd_flags PUBLIC keyway_options keyway_release keyway_sdk keyway_go_syntax PkgConfig::KW_YAML OpenSSL::SSL OpenSSL::Crypto

@@ -158,6 +158,8 @@ std::string DataDir::CheckUnused() const {
   return "";
 }
 
+std::string DataDir::MemberStampPath() const { return path_ + kMemberStampFile; }
+
 bool DataDir::HoldsEtcdData() const {
   return HasEtcdSnapshot(path_ + "/member/snap") || HasEtcdWal(path_ + "/member/wal");
 }
@@ -165,6 +167,10 @@ bool DataDir::HoldsEtcdData() const {
 std::string DataDir::Check() const {
   if (const std::string fault = CheckLinks(); !fault.empty()) return fault;
   if (const std::string fault = CheckUnused(); !fault.empty()) return fault;
+  return CheckContents();
+}
+
+std::string DataDir::CheckContents() const {
   if (HoldsEtcdData()) {
     return path_ +
            " holds the data of an etcd. To take it over, start every member with --adopt-etcd-data or "

@@ -43,11 +43,14 @@ class DataDir {
 
   const History& history() const { return history_; }
   std::string ConfigPath() const { return path_ + "/keyway.toml"; }
+  std::string MemberStampPath() const;
   bool HoldsEtcdData() const;
 
   // Refuses data that is in use, the data of a real etcd, data whose member/ directory was removed or replaced, and
   // links planted for root.
   std::string Check() const;
+  // The part of Check() that also applies while the member runs.
+  std::string CheckContents() const;
   // Refuses a start that lacks the base file of the last one, or that would create a store although the member has one.
   std::string CheckPlaces(const base_config::BaseConfig& base) const;
   // If root runs this on another user's data, the files that it creates from now on belong to that user.

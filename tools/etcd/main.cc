@@ -26,6 +26,7 @@
 #include "discovery.h"
 #include "discovery_service.h"
 #include "keyway/build_info.h"
+#include "restart_check.h"
 #include "subprocess.h"
 #include "toml.h"
 #include "host/common/installation.h"
@@ -267,7 +268,8 @@ int TidyLogs(const std::string& path, const std::string& settings) {
 
 int Main(int argc, char** argv) {
   const mode_t user_umask = umask(kPrivateUmask);
-  const std::vector<std::string> arguments(argv + 1, argv + argc);
+  std::vector<std::string> arguments(argv + 1, argv + argc);
+  const bool is_restart_check = ImportRestartArguments(&arguments);
   if (arguments.size() == 3 && arguments[0] == kTidyLogsFlag) return TidyLogs(arguments[1], arguments[2]);
   MaskSecretArguments(argc, argv);
   if (!arguments.empty() && (arguments[0] == "gateway" || arguments[0] == "grpc-proxy")) {
@@ -311,6 +313,10 @@ int Main(int argc, char** argv) {
   Plan plan;
   failure = MakePlan(&settings, outside, &plan);
   if (failure.exit_code != 0) return FailStart(settings, failure);
+  if (is_restart_check) {
+    const ConfigReview review = ReviewConfig(plan, "/proc/self/fd/0");
+    return CheckRestart(plan, outside.base, data_dir, review.exit_code, review.report);
+  }
   if (settings.wants_config) return PrintConfig(settings, plan);
   failure = PrepareStart(settings, outside, user_umask, &data_dir, &log, &plan);
   if (failure.exit_code != 0) {
@@ -318,6 +324,7 @@ int Main(int argc, char** argv) {
     return FailStart(settings, failure, log);
   }
   log.Export(plan.log_rotation ? &*plan.log_rotation : nullptr);
+  ExportRestartInputs(arguments, settings, outside.base, data_dir);
   const int exit_code = BecomeNode(plan, data_dir, argv);
   data_dir.Rollback();
   return exit_code;

@@ -1,7 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """The rows of the fault matrix. docs/internals/testing.md explains how to add one."""
 
-from harness.fault_matrix import adoption, backups, capacity, clients, configuration, members, outcomes, security, sites
+from harness.fault_matrix import (
+    adoption,
+    backups,
+    capacity,
+    clients,
+    configuration,
+    members,
+    outcomes,
+    restarts,
+    security,
+    sites,
+)
 from harness.fault_matrix.row import ROWS, Row
 from harness.fault_matrix.scene import Scene
 
@@ -16,6 +27,7 @@ __all__ = [
     "configuration",
     "members",
     "outcomes",
+    "restarts",
     "security",
     "sites",
 ]

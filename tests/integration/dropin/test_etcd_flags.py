@@ -18,6 +18,7 @@ ETCD = paths.BUILD / "bin" / "etcd"
 READY = "ready to serve client requests"
 # What harnesses leave of the environment.
 ENVIRONMENT = {"PATH": "/usr/bin:/bin", "LLVM_PROFILE_FILE": os.environ.get("LLVM_PROFILE_FILE", "")}
+ENVIRONMENT["KEYWAY_TEMPORARY_DATA"] = "true"  # The data may be in /dev/shm.
 
 
 def run(*arguments, **options):

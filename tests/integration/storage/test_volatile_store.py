@@ -2,6 +2,7 @@
 """A storage plugin that keeps nothing over a restart, and says so: its member loses nothing."""
 
 import concurrent.futures
+import tempfile
 
 import pytest
 
@@ -33,6 +34,15 @@ def put(node, begin, count):
     names = [f"key-{number:05}".encode() for number in range(begin, begin + count)]
     with concurrent.futures.ThreadPoolExecutor(20) as pool:
         list(pool.map(lambda name: node.client.put(name, name), names))
+
+
+def test_a_volatile_store_in_memory_is_no_finding(make_cluster):
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as memory:
+        node = make_cluster(1, start=False, encryption="0", storage_options=[f'dir = "{memory}/storage"']).one
+        node.wrapper = ["env", "--unset=KEYWAY_TEMPORARY_DATA"]
+        node.start().wait_ready()
+        assert "data_not_durable" not in node.log()
+        node.kill()
 
 
 def is_whole(node, count):

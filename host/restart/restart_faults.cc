@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "host/restart/restart_faults.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <span>
+#include <system_error>
+#include <utility>
+
+#include "absl/strings/str_split.h"
+#include "host/common/installation.h"
+#include "host/common/restart_check.h"
+#include "host/data/master_keys.h"
+#include "host/start/path_options.h"
+#include "host/start/start_policy.h"
+#include "host/system/exit_codes.h"
+#include "kernel/base/bytes.h"
+#include "kernel/base/sha256.h"
+#include "kernel/config/deployment.h"
+#include "layout/disk_files.h"
+
+namespace keyway {
+namespace {
+
+std::string DigestKey(kw_slice key) { return Sha256("restart check " + std::string(ToView(key))).Hex(); }
+
+bool IsProgramMissing(const std::string& name) {
+  const auto is_missing = [](const std::string& path) {
+    return ::access(path.c_str(), F_OK) != 0 && errno == ENOENT;
+  };
+  if (name.find('/') != std::string::npos) return is_missing(name);
+  const char* const search_path = std::getenv("PATH");
+  const std::vector<std::string> directories =
+      absl::StrSplit(search_path == nullptr ? "/bin:/usr/bin" : search_path, ':');
+  return std::ranges::all_of(directories, [&](const std::string& directory) {
+    return is_missing(std::filesystem::path(directory) / name);
+  });
+}
+
+bool HasDeniedInput(const Config& config, const PluginSet& plugins) {
+  std::vector<std::string> paths = ListNamedPaths(config, plugins);
+  if (config.encryption) std::erase(paths, config.encryption->key_file);  // No plugin reads it.
+  for (const std::filesystem::path& library : layout::ListEntries(FindPluginDirectory()))
+    paths.push_back(library);
+  return std::ranges::any_of(paths, IsAccessDenied);
+}
+
+}  // namespace
+
+std::optional<RestartCheckRequest> RestartCheckRequest::ReadFromEnvironment() {
+  std::optional<std::vector<std::string>> words = ReadQuotedWords(kRestartCheckVariable);
+  if (!words) return std::nullopt;
+  words->resize(3);
+  return RestartCheckRequest{words->at(0), words->at(1) == "pipe", words->at(2) == "root"};
+}
+
+std::string RestartCheckRequest::FormatVariable() const {
+  return std::string(kRestartCheckVariable) + "=" +
+         JoinQuotedWords({key_digest, has_key_from_pipe ? "pipe" : "", has_left_root ? "root" : ""});
+}
+
+std::string DigestCurrentKey(const kw_keys& keys) {
+  return keys.key_count == 0 || (keys.flags & KW_KEYS_DECRYPT) != 0 ? "" : DigestKey(keys.keys[0]);
+}
+
+bool IsAccessDenied(const std::string& path) {
+  return ::faccessat(AT_FDCWD, path.c_str(), R_OK, AT_EACCESS) != 0 && errno == EACCES;
+}
+
+std::string FindMasterKeyFault(const Config& config, const RestartCheckRequest& request) {
+  if (!config.encryption) return "";
+  if (const std::vector<std::string>& command = config.encryption->key_command; !command.empty()) {
+    return IsProgramMissing(command[0]) ? "the master key command " + command[0] + " does not exist" : "";
+  }
+  const std::string& path = config.encryption->key_file;
+  std::error_code ignored;
+  if (request.has_key_from_pipe || IsDescriptorPath(path) || std::filesystem::is_other(path, ignored))
+    return "";
+  if (request.has_left_root && IsAccessDenied(path)) return "";
+  KeySource source;
+  if (std::string error = source.ReadFile(path); !error.empty() || request.key_digest.empty()) return error;
+  const std::span<const kw_slice> keys(source.table()->keys, source.table()->key_count);
+  if (std::ranges::count(keys, request.key_digest, DigestKey) != 0) return "";
+  return "the master key file " + path + " no longer contains the key of this member's data";
+}
+
+int FinishRestartCheck(const RestartCheckRequest& request, const Config& config, const PluginSet& plugins,
+                       std::vector<ConfigError> errors, size_t file_error_count) {
+  const std::string key_fault = file_error_count == 0 ? FindMasterKeyFault(config, request) : "";
+  if (!key_fault.empty()) {
+    std::fprintf(stderr, "%s\n", key_fault.c_str());
+    return request.key_digest.empty() ? kExitUsage : kRestartCheckKeyLostCode;
+  }
+  if (errors.empty()) {
+    std::vector<ConfigError> warnings;
+    CheckDeployment(config, plugins.ListenClientUrls(), &errors, &warnings);
+    CheckStartFiles(config, &errors, &warnings);
+    if (std::string fault = FindClearLeftovers(config); !fault.empty())
+      errors.push_back({{}, std::move(fault)});
+  }
+  // A plugin does not say why it rejects a file, so any of its errors may be one that root would not get.
+  if (request.has_left_root && HasDeniedInput(config, plugins)) errors.resize(file_error_count);
+  std::fputs(FormatErrors(config.file, errors).c_str(), stderr);
+  return errors.empty() ? kExitOk : kExitUsage;
+}
+
+}  // namespace keyway

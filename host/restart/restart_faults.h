@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The last step of a restart check (host/common/restart_check.h). It runs in the new process, after the steps that a start
+// shares with it.
+#pragma once
+
+#include <cstddef>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "host/plugins/plugin_set.h"
+#include "kernel/config/config.h"
+#include "keyway/keys.h"
+
+namespace keyway {
+
+// What the running member knows about its own start.
+struct RestartCheckRequest {
+  // Returns nothing unless this process is a restart check.
+  static std::optional<RestartCheckRequest> ReadFromEnvironment();
+  // Returns NAME=VALUE.
+  [[nodiscard]] std::string FormatVariable() const;
+
+  std::string key_digest;  // Identifies the master key of the data. It is empty for data in clear text.
+  bool has_key_from_pipe = false;  // The key cannot be read a second time.
+  bool has_left_root = false;  // The next start is root's too, so it can read files that this process cannot.
+};
+
+// Returns the digest of the key that encrypts new data, or an empty string if there is none.
+std::string DigestCurrentKey(const kw_keys& keys);
+
+// Returns whether the file may exist, but this process may not read it.
+bool IsAccessDenied(const std::string& path);
+
+// Returns why a start would not get the master key, or an empty string. A key command is not run, because it may have side
+// effects or need an operator.
+std::string FindMasterKeyFault(const Config& config, const RestartCheckRequest& request);
+
+// Prints the faults that would stop a start, and returns the exit code. `errors` are those of reading the configuration and
+// of loading the plugins, and the first `file_error_count` of them are the former.
+int FinishRestartCheck(const RestartCheckRequest& request, const Config& config, const PluginSet& plugins,
+                       std::vector<ConfigError> errors, size_t file_error_count);
+
+}  // namespace keyway

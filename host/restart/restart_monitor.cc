@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "host/restart/restart_monitor.h"
+
+#include <pthread.h>
+
+#include <atomic>
+#include <mutex>
+#include <optional>
+#include <thread>
+#include <utility>
+
+namespace keyway {
+
+struct RestartMonitor::Shared {
+  Shared(RestartProbe its_probe, Logger* its_logger)
+      : probe(std::move(its_probe)), schedule(probe.StampInputs()), logger(its_logger) {}
+
+  RestartFault CopyFault() {
+    const std::lock_guard lock(mutex);
+    return fault;
+  }
+  void CheckIfDue();
+
+  RestartProbe probe;  // The thread owns this and the schedule.
+  RestartSchedule schedule;
+  Logger* const logger;
+  std::atomic<bool> is_stopped{false};
+  std::mutex mutex;
+  RestartFault fault;  // Guarded by `mutex`.
+};
+
+void RestartMonitor::Shared::CheckIfDue() {
+  const RestartFault before = CopyFault();
+  const auto stamps = probe.StampInputs();
+  if (!schedule.IsCheckDue(stamps, !before.reason.empty())) return;
+  const std::optional<RestartFault> found = probe.FindFault();
+  // A file that has changed meanwhile may have been half written, and its change causes another check.
+  const bool is_doubtful = found && !found->reason.empty() && probe.StampInputs() != stamps;
+  if (!found || is_doubtful || *found == before || is_stopped.load()) return;
+  {
+    const std::lock_guard lock(mutex);
+    fault = *found;
+  }
+  if (found->reason.empty()) return Log(logger, KW_LOG_INFO, "restart_check_passed", {});
+  Log(logger, KW_LOG_WARN, "restart_check_failed",
+      {{"reason", found->reason},
+       {"hint", found->is_key_lost
+                    ? "do not restart this member. Save a backup now, and put the master key back"
+                    : "correct this before the member restarts"}});
+}
+
+RestartMonitor::RestartMonitor(RestartProbe probe, Logger* logger, MetricsRegistry* metrics)
+    : shared_(std::make_shared<Shared>(std::move(probe), logger)) {
+  metrics->AddCollector([shared = shared_](MetricSink& sink) {
+    const RestartFault fault = shared->CopyFault();
+    if (fault.reason.empty()) return;
+    sink.Gauge("keyway_restart_blocked", "1 while this member could not start again.", 1,
+               {{"cause", fault.is_key_lost ? "master_key" : "configuration"}});
+  });
+}
+
+void RestartMonitor::Start(const kw_keys& keys) {
+  shared_->probe.RecordStart(keys);
+  std::thread([shared = shared_] {
+    pthread_setname_np(pthread_self(), "kw-restart");
+    while (true) {
+      // The thread polls, because inotify misses replaced mounts and changes on network file systems.
+      std::this_thread::sleep_for(RestartSchedule::kLookInterval);
+      if (shared->is_stopped.load()) return;
+      shared->CheckIfDue();
+    }
+  }).detach();
+}
+
+void RestartMonitor::Stop() { shared_->is_stopped.store(true); }
+
+std::string RestartMonitor::DescribeFault() const { return shared_->CopyFault().reason; }
+
+}  // namespace keyway

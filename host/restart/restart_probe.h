@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// RestartProbe finds out whether this member could start again, by the contract of host/common/restart_check.h. A new process
+// sees the libraries and programs as they are on the disk now, and cannot disturb the running plugins. The probe changes
+// nothing. It may block, and belongs to one thread at a time.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "host/plugins/plugin_set.h"
+#include "host/restart/restart_faults.h"
+#include "host/restart/restart_schedule.h"
+#include "host/start/daemon_options.h"
+
+namespace keyway {
+
+struct RestartFault {
+  std::string reason;  // It is empty if the member could start.
+  bool is_key_lost = false;
+
+  bool operator==(const RestartFault&) const = default;
+};
+
+class RestartProbe {
+ public:
+  // Call it before the process changes its user, and while there is one thread. `config_text` is that of `config`.
+  RestartProbe(const DaemonOptions& options, const Config& config, std::string config_text,
+               const PluginSet& plugins);
+
+  // Records the master key that the start has loaded, and the user that the process now has.
+  void RecordStart(const kw_keys& keys);
+
+  // Returns the stamps of the files that the start has read.
+  [[nodiscard]] std::vector<RestartSchedule::FileStamp> StampInputs() const;
+  // Returns nothing if the check could not finish, for example for lack of memory.
+  [[nodiscard]] std::optional<RestartFault> FindFault() const;
+
+ private:
+  [[nodiscard]] bool IsDeniedAny(const std::vector<std::string>& paths) const;
+  [[nodiscard]] std::optional<RestartFault> RunCheck(const std::string& program,
+                                                     const std::vector<std::string>& words,
+                                                     const std::string& input) const;
+
+  Config config_;
+  std::string config_text_, data_dir_flag_;
+  RestartSchedule::FileStamp config_stamp_;
+  bool is_config_reread_ =
+      false;  // The next start reads the same file. It does not if it is generated or a pipe.
+  std::string program_, launcher_;
+  std::optional<std::vector<std::string>> launcher_arguments_;
+  std::vector<std::string> installation_, launcher_inputs_, inputs_;  // The last list includes the others.
+  bool was_root_;
+  RestartCheckRequest request_;
+};
+
+}  // namespace keyway
