@@ -26,6 +26,25 @@ TEST_F(BackupSimulation, ReportsASecondHistoryWhileItMakesARestoreRefuse) {
   EXPECT_EQ(cluster.leader().metrics["keyway_backup_other_histories"], 0);
 }
 
+TEST_F(BackupSimulation, ReportsAnEmptyStartOnlyAfterAClusterThatHasEnded) {
+  const std::string metric = "keyway_backup_cluster_began_empty";
+  const Options schedule = {.upload_every_ms = kHourMs, .period_ms = kDayMs, .keep = 9};
+  for (const Options& options : {MakeContinuous(kDayMs), schedule}) {
+    world_.files.clear();
+    SimulatedCluster earlier(&world_, 1, options);
+    Run(&earlier, 2 * kHourMs);
+    SimulatedCluster later(&world_, 1, options);
+    Run(&later, 2 * kHourMs);
+    EXPECT_EQ(later.leader().metrics[metric], 1);
+
+    // The earlier cluster turns out to be running, so they only share the destination.
+    Run(&earlier, 2 * kHourMs, 0);
+    Run(&later, 2 * kHourMs, 0);
+    EXPECT_EQ(earlier.leader().metrics[metric], 0);
+    EXPECT_EQ(later.leader().metrics[metric], 0);
+  }
+}
+
 TEST_F(BackupSimulation, LostResponsesAndElectionsAreNoFork) {
   SimulatedCluster cluster(&world_, 2, MakeContinuous(kDayMs));
   world_.failure_rate = 0.15;

@@ -23,15 +23,20 @@ std::set<uint64_t> ListAncestry(Tree tree, const Branch& branch) {
   return ids;
 }
 
+// Returns whether all data of `own` was written after a bootstrap that does not descend from `other`.
+bool BeganWithout(Tree tree, const Branch& own, const Branch& other) {
+  const bool began_empty = !own.record.empty() && own.record.front().kind == ForkKind::kBootstrap &&
+                           std::ranges::count(own.record, ForkKind::kRestore, &Fork::kind) == 0;
+  const bool may_be_ancestor = !other.is_labeled && own.record.size() > 1;
+  return began_empty && !may_be_ancestor && !AreRelated(tree, own, other);
+}
+
 bool ReplacesBranch(Tree tree, const Branch& own, const Branch& other) {
   // A clone and a rollback leave the same files, and so do their originals.
   const bool is_sibling_or_descendant = ListAncestry(tree, other).contains(own.history);
   if (is_sibling_or_descendant || !other.EndsBefore(own)) return false;
   // A cluster that began empty and was never restored is no substitute for the data of another.
-  const bool began_empty = !own.record.empty() && own.record.front().kind == ForkKind::kBootstrap &&
-                           std::ranges::count(own.record, ForkKind::kRestore, &Fork::kind) == 0;
-  const bool may_be_ancestor = !other.is_labeled && own.record.size() > 1;
-  return !began_empty || may_be_ancestor || AreRelated(tree, own, other);
+  return !BeganWithout(tree, own, other);
 }
 
 // Compares a path with the last step of another, and stops once it has passed that step.
@@ -85,6 +90,15 @@ bool Branch::EndsBefore(const Branch& other) const {
 bool AreRelated(Tree tree, const Branch& own, const Branch& other) {
   const std::set<uint64_t> ids = ListAncestry(tree, own);
   return std::ranges::any_of(ListAncestry(tree, other), [&ids](uint64_t id) { return ids.contains(id); });
+}
+
+bool BeganEmptyAfter(Tree tree, const Branch& own, const Branch& earlier) {
+  // Clients can write before the first full backup. Far more revisions mean that the first chains have expired, so that
+  // `own` may be the older branch.
+  constexpr int64_t kEarlyRevisionsMax = 1000;
+  const bool shows_start = own.first.revision < std::max(earlier.last.revision, kEarlyRevisionsMax);
+  return shows_start && earlier.last.revision > 1 && earlier.first.time_ms < own.first.time_ms &&
+         BeganWithout(tree, own, earlier);
 }
 
 std::vector<const Branch*> ListRivals(Tree tree, const Branch& own) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // A destination is a tree. A branch is the chains that hold one sequence of revisions. Each history has one branch, unless
-// a clone or a rollback has given it several. Readers and writers judge the tree with the two functions in this file.
+// a clone or a rollback has given it several. Readers and writers judge the tree with the functions in this file.
 // docs/adr/0041-a-destination-is-a-tree.md has the reasons.
 #pragma once
 
@@ -43,6 +43,10 @@ constexpr uint64_t MakeTrunkId(uint64_t history) { return MixHistoryId({history}
 
 // Returns whether the labels or the record of `own` show that both have a common ancestor.
 bool AreRelated(Tree tree, const Branch& own, const Branch& other);
+
+// Returns whether `own` began empty although the destination already had the data of the unrelated branch `earlier`.
+// This needs the record of `own`.
+bool BeganEmptyAfter(Tree tree, const Branch& own, const Branch& earlier);
 
 // Returns the branches that `own` has not replaced. A restore takes a branch by itself only if there are none.
 std::vector<const Branch*> ListRivals(Tree tree, const Branch& own);

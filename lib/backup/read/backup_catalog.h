@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -27,6 +28,8 @@ struct BackupOptions {
   ProgressCallback on_progress;    // It may be empty.
   // Applies BackupFile::DeferChecksum() to a single named file. The caller must use BackupState::FinishChecksum().
   bool defers_checksum = false;
+  // A refusal to choose among histories tells their numbers of keys, for which it reads a whole chain of each.
+  bool counts_keys = false;
   // Tests replace the folder and the clock with these.
   BackupPlace* maybe_place = nullptr;
   int64_t now_ms = 0;
@@ -80,6 +83,7 @@ struct BackupHistory : continuous::Branch {
   // BackupFolder::ReadOrigin() fills these and `record`. `members` has NAME and NAME=PEER_URL for each member.
   bool has_origin = false;
   std::set<std::string> members;
+  std::optional<size_t> key_count;  // At its end. Only OfferHistories() counts the keys.
 };
 
 // A directory or s3://BUCKET/FOLDER, as it was listed at one moment. It belongs to the main thread.

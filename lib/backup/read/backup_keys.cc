@@ -26,7 +26,8 @@ BackupKeys::~BackupKeys() = default;
 
 absl::Status BackupKeys::Open(const Query& query) {
   FoundBackup found;
-  absl::Status status = FindBackup({query.from}, query.target, {.s3_endpoint = query.s3_endpoint}, &found);
+  absl::Status status =
+      FindBackup({query.from}, query.target, {.s3_endpoint = query.s3_endpoint, .counts_keys = true}, &found);
   if (status.ok()) status = ToStatus(state_->spool.Open(""));
   if (!status.ok()) return status;
   found.PrintNotes();

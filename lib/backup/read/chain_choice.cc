@@ -5,45 +5,16 @@
 #include <tuple>
 #include <utility>
 
+#include "backup/read/history_list.h"
 #include "backup/read/point_in_time.h"
 #include "doctor/format.h"
 
 namespace keyway {
 namespace {
 
-using HistoryList = std::vector<BackupHistory*>;
-
-std::string DescribeHistories(const HistoryList& histories) {
-  std::string text;
-  for (const BackupHistory* history : histories) {
-    text += "\n  history " + doctor::HexId(history->id);
-    if (history->cluster != 0) text += " of cluster " + doctor::HexId(history->cluster);
-    text += ", from " + DescribePoint(history->first) + " to " + DescribePoint(history->last);
-    std::string members;
-    for (const std::string& member : history->members) {
-      if (member.find('=') != std::string::npos) members += (members.empty() ? ", with " : ", ") + member;
-    }
-    text += members;
-    std::vector<std::string> writers;
-    for (const uint64_t writer : history->writers) writers.push_back(doctor::HexId(writer));
-    if (!writers.empty()) text += ", written by member " + doctor::Joined(writers, ", ");
-    if (history->marked_ms > history->last.time_ms)
-      text += ", still running at " + FormatPointInTime(history->marked_ms);
-    if (history->id != history->history)
-      text += ", a branch of " + doctor::HexId(history->history) + " after a clone or a rollback";
-    if (!history->announcement.empty()) text += ", with no file but " + history->announcement;
-  }
-  return text;
-}
-
 std::string OfferPoint(const BackupChain::Point& point) {
   return ". The last restorable time is " + DescribePoint(point) +
          ". To accept the loss of later changes, use --time " + FormatPointInTime(point.time_ms);
-}
-
-size_t CountHistoryMembers(const BackupHistory& history) {
-  return static_cast<size_t>(std::ranges::count_if(
-      history.members, [](const std::string& member) { return member.find('=') == std::string::npos; }));
 }
 
 // Returns whether `later` took over from `earlier` although no label or record links them, as in release 0.4.
@@ -157,8 +128,7 @@ class ChainChooser {
     const ForkKind kind = later.record.empty() ? ForkKind::kUnknown : later.record.back().kind;
     // A cluster with only manual backups never shows that it has outlived a drill.
     const bool is_related = later.cluster != 0 && AreRelated(tree_, later, *earlier);
-    const bool is_forced_alone =
-        kind == ForkKind::kForced && later.cluster == earlier->cluster && CountHistoryMembers(later) == 1;
+    const bool is_forced_alone = IsForcedAlone(later) && later.cluster == earlier->cluster;
     const bool is_elsewhere = kind != ForkKind::kFailover && !target_.members.empty() &&
                               !std::ranges::includes(target_.members, later.members);
     if (is_related && !is_forced_alone && !is_elsewhere) return false;
@@ -193,18 +163,18 @@ class ChainChooser {
     HistoryList left = fitting;
     std::erase_if(left, [&](BackupHistory* history) { return !IsUnrivaled(history, fitting); });
     if (left.size() != 1) {
-      for (BackupHistory* const history : fitting) folder_.ReadOrigin(history);
-      choice_.status = absl::FailedPreconditionError(
-          folder_.where + " has backups of several histories that fit:" + DescribeHistories(fitting) +
-          "\nChoose one with --history ID. For [cluster] restore_from, add \"--history=ID\" to "
-          "restore_flags");
+      choice_.status =
+          absl::FailedPreconditionError(folder_.where + " has backups of several histories that fit:" +
+                                        OfferHistories(&folder_, fitting, target_.members) +
+                                        "\n  Choose one with --history ID. For [cluster] restore_from, add "
+                                        "\"--history=ID\" to restore_flags.");
       return nullptr;
     }
     if (!folder_.comparison_status.ok() && target_.histories.empty()) {
       choice_.status = absl::UnavailableError(
           "cannot compare the backups: " + std::string(folder_.comparison_status.message()) +
           ". Make the file readable and try again, or choose with --history ID:" +
-          DescribeHistories(fitting));
+          DescribeHistories(folder_, fitting));
       return nullptr;
     }
     HistoryList others;
@@ -215,9 +185,12 @@ class ChainChooser {
       if (&history != left.front() && (is_passed_over || is_child)) others.push_back(&history);
     }
     if (!others.empty()) {
-      choice_.notes.push_back("using history " + doctor::HexId(left.front()->id) +
-                              ". To use one of these instead, add --history ID:" + DescribeHistories(others));
+      choice_.notes.push_back(
+          "using history " + doctor::HexId(left.front()->id) +
+          ". To use one of these instead, add --history ID:" + DescribeHistories(folder_, others));
     }
+    if (std::string warning = WarnOfEmptyStart(&folder_, left.front()); !warning.empty())
+      choice_.notes.push_back(std::move(warning));
     return left.front();
   }
 
@@ -296,7 +269,7 @@ class ChainChooser {
     if (target_.time_ms) text += " as old as " + FormatPointInTime(*target_.time_ms);
     if (target_.revision != 0) text += " with revision " + std::to_string(target_.revision);
     if (all.size() > 1 || target_.cluster != 0 || !target_.histories.empty())
-      return text + ". These histories can be chosen with --history ID:" + DescribeHistories(all);
+      return text + ". These histories can be chosen with --history ID:" + DescribeHistories(folder_, all);
     return text + ". The first restorable time is " + DescribePoint(all.front()->first) +
            ", and the last restorable time is " + DescribePoint(all.front()->last);
   }

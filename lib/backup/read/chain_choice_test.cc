@@ -158,6 +158,50 @@ TEST_F(ChainChoiceTest, ADrillIsNoSubstituteForTheExpiredBackupsOfItsAncestor) {
   EXPECT_EQ(Choose({.revision = 11}), 11);
 }
 
+TEST_F(ChainChoiceTest, SuggestsTheDataFromBeforeEmptyStarts) {
+  Add({.time_s = 1, .steps = {{2}}});
+  Add({.history = 2, .time_s = 3, .steps = {{4}, {5}, {6}}, .cluster = 2});
+  Add({.history = 3, .time_s = 7, .steps = {{8}}, .cluster = 3});
+  Add({.history = 4, .time_s = 9, .steps = {{10}, {11}, {12}, {13}}, .cluster = 4});
+  List();
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("may have begun empty") && !Says("likely"));
+
+  for (size_t i = 0; i < 4; ++i) SetOrigin(i, ForkKind::kBootstrap, "a=url");
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("\n  history 1 of cluster 1, started by bootstrap"));
+  EXPECT_TRUE(Says("\n  history 4 of cluster 4, began empty"));
+  EXPECT_TRUE(Says("--history=2, because it has the data from before the empty start"));
+
+  for (const RestoreTarget& target : {RestoreTarget{.histories = {{4}}}, RestoreTarget{.cluster = 4}}) {
+    EXPECT_EQ(Choose(target), 5);
+    EXPECT_TRUE(Says("history 4 began empty"));
+  }
+  EXPECT_EQ(Choose({.histories = {{1}}}), 2);
+  EXPECT_TRUE(choice_.notes.empty());
+}
+
+TEST_F(ChainChoiceTest, SuggestsTheConfiguredMembersAndOtherwiseTheLastWriter) {
+  Add({.time_s = 1, .steps = {{2}, {6}}});
+  Add({.history = 2, .parent = 1, .time_s = 5, .revision = 2, .steps = {{8}}, .cluster = 2});
+  List();
+  SetOrigin(0, ForkKind::kBootstrap, "a=url");
+  SetOrigin(1, ForkKind::kRestore, "drill=url");
+  EXPECT_EQ(Choose({.members = {"a", "a=url"}}), 0);
+  EXPECT_TRUE(Says("started by restore from 1 at revision 2") && Says("--history=1, because"));
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("--history=2, because") && Says("not a drill"));
+}
+
+TEST_F(ChainChoiceTest, AHistoryWhoseFirstChainsHaveExpiredIsNoEmptyStart) {
+  Add({.time_s = 1, .steps = {{2}}});
+  Add({.history = 2, .time_s = 5, .revision = 5000, .steps = {{6}}, .cluster = 2});
+  List();
+  for (size_t i = 0; i < 2; ++i) SetOrigin(i, ForkKind::kBootstrap, "a=url");
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("--history=2, because") && !Says("began empty"));
+}
+
 TEST_F(ChainChoiceTest, ARepeatedUploadIsNoFork) {
   Add({.time_s = 1, .steps = {{2}, {3}}});
   Add({.time_s = 1, .steps = {{4}}, .shares_base = true});

@@ -185,6 +185,7 @@ Rivalry FindRivals(const std::vector<ChainHead>& heads, const HistoryRecord& rec
   for (const continuous::Branch* const rival : ListRivals(tree, own)) {
     rivalry.rivals.push_back(*rival);
     rivalry.has_related_rival |= AreRelated(tree, own, *rival);
+    rivalry.began_empty |= rival->EndsBefore(own) && BeganEmptyAfter(tree, own, *rival);
   }
   return rivalry;
 }

@@ -46,6 +46,8 @@ struct Rivalry {
   continuous::Branch own;
   std::vector<continuous::Branch> rivals;
   bool has_related_rival = false;
+  bool began_empty =
+      false;  // It began empty after a rival with data had ended, as after the loss of all disks.
 };
 
 // Returns the history's ID, or 0 while it is provisional, because other clusters may share that.

@@ -51,6 +51,9 @@ Metrics::Metrics(const kw_host* host, bool is_continuous)
       other_histories(
           Gauge(host, "keyway_backup_other_histories",
                 "Other histories in the destination, because of which a restore needs --history.")),
+      began_empty(
+          Gauge(host, "keyway_backup_cluster_began_empty",
+                "1 if this cluster began empty, and the destination has the data of an earlier one.")),
       listing_failed(Gauge(host, "keyway_backup_listing_failed",
                            "1 while the uploader cannot list the destination to check its newest chain.")) {
   if (!is_continuous) return;

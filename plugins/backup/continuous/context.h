@@ -43,7 +43,7 @@ struct Metrics {
 
   Gauge last_success, last_failure, last_gap, last_verified, last_bytes, saved_revision;
   Gauge full_failures, chain_unusable, unattended, destination_differs, undeletable_chains;
-  Gauge other_histories, listing_failed;
+  Gauge other_histories, began_empty, listing_failed;
   Gauge uploader, unsaved_seconds, unsaved_revisions, held_from;  // A schedule does not publish these.
 };
 

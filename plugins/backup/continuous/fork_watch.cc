@@ -13,6 +13,7 @@ void ForkWatch::Restart() {
   next_check_ms_ = 0;
   rival_count_ = 0;
   context_.metrics.other_histories.Set(0);
+  context_.metrics.began_empty.Set(0);
 }
 
 absl::Status ForkWatch::CheckChain(const continuous::Chain& chain) {
@@ -77,8 +78,9 @@ absl::Status ForkWatch::ReportRivals(const std::vector<ChainHead>& heads, const 
   // The members of an old site can lead for a moment when they return, before they are fenced.
   constexpr int64_t kFenceWaitMs = 2'000;
   const uint64_t history = GetFinalId(record);
-  auto [own, rivals, has_related_rival] =
+  auto [own, rivals, has_related_rival, began_empty] =
       FindRivals(heads, record, {.cluster = chain.cluster, .chain = chain.id, .branch = chain.mark.branch});
+  context_.metrics.began_empty.Set(began_empty ? 1 : 0);
   own.id = history;
   int64_t mark_ms = 0;
   for (const continuous::Branch& rival : rivals) {
@@ -104,9 +106,10 @@ absl::Status ForkWatch::ReportRivals(const std::vector<ChainHead>& heads, const 
     next_check_ms_ = next_check_ms;
   }
   if (std::exchange(rival_count_, rivals.size()) < rivals.size()) {
-    context_.log.Warn(
-        "backup_has_rivals",
-        {{"to", context_.to}, {"own_history", absl::StrCat(absl::Hex(own.id))}, {"others", rivals.size()}});
+    context_.log.Warn("backup_has_rivals", {{"to", context_.to},
+                                            {"own_history", absl::StrCat(absl::Hex(own.id))},
+                                            {"others", rivals.size()},
+                                            {"began_empty", began_empty ? "true" : "false"}});
   }
   context_.metrics.other_histories.Set(rivals.size());
   return absl::OkStatus();

@@ -90,4 +90,16 @@ def test_a_restore_names_the_data_from_before_an_empty_start(node, folder):
     refusal = run_ctl(node, *restore, code=3).stderr
     earlier, empty = re.findall(r"history (\w+) of cluster", refusal)
     assert json.loads(run_ctl(node, *restore, "--history", earlier).stdout)["revision"] == revision
-    assert json.loads(run_ctl(node, *restore, "--history", empty).stdout)["revision"] < revision
+    mistake = run_ctl(node, *restore, "--history", empty)
+    assert json.loads(mistake.stdout)["revision"] < revision
+    assert f"Warning: history {empty} began empty" in mistake.stderr
+    listing = ("snapshot", "list", folder)
+    assert "likely" not in run_ctl(node, *listing).stderr  # Without the key, the origins are unknown.
+    key_flag = f"--encryption-key-file={node.cluster.master_key_file}"
+    for text in (refusal, run_ctl(node, *listing, key_flag).stderr):
+        lines = text.splitlines()
+        assert re.match(
+            rf"  history {earlier} of cluster \w+, \d+ keys?, started by bootstrap, from 20", lines[1]
+        )
+        assert re.match(rf"  history {empty} of cluster \w+, 1 key, began empty", lines[2])
+        assert f"--history={earlier}," in lines[3]

@@ -13,7 +13,7 @@
 namespace keyway::ctl {
 
 int Fail(int code, std::string_view text) {
-  const std::string line = absl::StrReplaceAll(std::string(text), {{"\n", " "}, {"\r", " "}});
+  const std::string line = absl::StrReplaceAll(std::string(text), {{"\n  ", "\n  "}, {"\n", " "}, {"\r", " "}});
   std::fflush(stdout);  // What was printed before comes before.
   std::fprintf(stderr, "Error: %s\n", EscapeControls(line).c_str());
   return code;

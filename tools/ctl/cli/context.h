@@ -62,7 +62,8 @@ inline Context AllowLocalLogin(Context context) {
   return context;
 }
 
-// Prints "Error: ..." as one line on stderr and returns `code`.
+// Prints "Error: ..." on stderr and returns `code`. It keeps only the line breaks before the items of a list, which are
+// indented by two spaces.
 int Fail(int code, std::string_view text);
 
 // Returns an error text in the words of Go's strconv, which are etcdctl's.

@@ -148,12 +148,26 @@ void PrintListedFiles(const Context& context, const BackupFolder& folder) {
   Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
 }
 
+// Prints the choice that a restore would ask for. That reads backups, so their names must first suggest a choice.
+void WarnOfRivals(BackupFolder* folder) {
+  if (folder->histories.size() < 2) return;
+  std::vector<const continuous::Branch*> tree;
+  for (const BackupHistory& history : folder->histories) tree.push_back(&history);
+  if (tree.back()->parent != 0 && ListRivals(tree, *tree.back()).empty()) return;
+  folder->PrepareReading().IgnoreError();  // The list then lacks the keys and the origins.
+  const absl::Status status = ChooseChain(folder, {}).status;
+  if (!absl::IsFailedPrecondition(status)) return;
+  std::fflush(stdout);
+  std::fprintf(stderr, "Warning: a restore needs a choice, because %s\n",
+               EscapeControls(MessageOf(status)).c_str());
+}
+
 int ListFolder(const Context& context, const std::string& where, const std::string& endpoint,
                bool only_ranges) {
   // Scripts read the other formats, and expect one file in each item.
   const bool shows_ranges = only_ranges || context.flags.wants_table(true);
   BackupFolder folder;
-  folder.Open(where, {.s3_endpoint = endpoint});
+  folder.Open(where, {.s3_endpoint = endpoint, .counts_keys = true});
   const absl::Status status =
       shows_ranges ? folder.FindChains() : ToStatus(folder.source.place->List(&folder.listing));
   if (!status.ok()) return Fail(kInvalidInput, MessageOf(status));
@@ -168,6 +182,7 @@ int ListFolder(const Context& context, const std::string& where, const std::stri
   for (const BackupChain& chain : folder.chains) {
     if (!chain.fault.empty()) std::fprintf(stderr, "Warning: %s.\n", ExplainFault(folder, chain).c_str());
   }
+  if (context.flags.wants_table(true)) WarnOfRivals(&folder);
   return kOk;
 }
 
@@ -306,7 +321,7 @@ void AddSnapshotFolderCommands(Command* snapshot, const std::string* s3_endpoint
               }
               if (const std::string error = ChooseKeys(*key_flags); !error.empty())
                 return Fail(kError, error);
-              const BackupOptions options = {.s3_endpoint = *s3_endpoint};
+              const BackupOptions options = {.s3_endpoint = *s3_endpoint, .counts_keys = true};
               const bool is_folder = arguments.size() == 1 && IsBackupFolder(arguments[0], *s3_endpoint);
               if (!is_folder && !history->empty())
                 return Fail(kBadArguments, "--history needs one folder of backups");

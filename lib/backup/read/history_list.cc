@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "backup/read/history_list.h"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "backup/read/backup_state.h"
+#include "backup/read/point_in_time.h"
+#include "doctor/format.h"
+
+namespace keyway {
+namespace {
+
+// Returns the histories with data that were in the folder when `history` began empty, the oldest first.
+std::vector<const BackupHistory*> ListEarlierData(const BackupFolder& folder, const BackupHistory& history) {
+  std::vector<const continuous::Branch*> tree;
+  for (const BackupHistory& each : folder.histories) tree.push_back(&each);
+  std::vector<const BackupHistory*> earlier;
+  for (const BackupHistory& each : folder.histories) {
+    if (BeganEmptyAfter(tree, history, each)) earlier.push_back(&each);
+  }
+  return earlier;
+}
+
+std::string DescribeOrigin(const BackupFolder& folder, const BackupHistory& history) {
+  if (history.id != history.history)
+    return "a branch of " + doctor::HexId(history.history) + " after a clone or a rollback";
+  if (!ListEarlierData(folder, history).empty()) return "began empty beside earlier data";
+  const ForkKind kind = history.record.empty() ? ForkKind::kUnknown : history.record.back().kind;
+  const std::string start =
+      kind == ForkKind::kUnknown ? "" : absl::StrCat("started by ", std::string(NameForkKind(kind)));
+  if (history.parent == 0) return start;
+  return absl::StrCat(start.empty() ? "forked" : start, " from ", doctor::HexId(history.parent),
+                      " at revision ", history.fork_revision);
+}
+
+std::string DescribeHistory(const BackupFolder& folder, const BackupHistory& history) {
+  std::vector<std::string> facts = {"history " + doctor::HexId(history.id)};
+  if (history.cluster != 0) facts.back() += " of cluster " + doctor::HexId(history.cluster);
+  if (history.key_count)
+    facts.push_back(absl::StrCat(*history.key_count, history.key_count == 1 ? " key" : " keys"));
+  if (std::string origin = DescribeOrigin(folder, history); !origin.empty())
+    facts.push_back(std::move(origin));
+  facts.push_back("from " + DescribePoint(history.first) + " to " + DescribePoint(history.last));
+  if (history.marked_ms > history.last.time_ms)
+    facts.push_back("still running at " + FormatPointInTime(history.marked_ms));
+  std::vector<std::string> members, writers;
+  for (const std::string& member : history.members) {
+    if (member.find('=') != std::string::npos) members.push_back(member);
+  }
+  for (const uint64_t writer : history.writers) writers.push_back(doctor::HexId(writer));
+  if (!members.empty()) facts.push_back("with " + doctor::Joined(members, ", "));
+  if (!writers.empty()) facts.push_back("written by member " + doctor::Joined(writers, ", "));
+  if (!history.announcement.empty()) facts.push_back("with no file but " + history.announcement);
+  return doctor::Joined(facts, ", ");
+}
+
+// Replays the chain that reaches furthest. The count stays unknown if that fails.
+void CountHistoryKeys(BackupFolder* folder, BackupHistory* history) {
+  const BackupChain* furthest = nullptr;
+  for (const BackupChain& chain : folder->chains) {
+    if (chain.history != history->id || !chain.is_usable()) continue;
+    if (furthest == nullptr || chain.last.revision >= furthest->last.revision) furthest = &chain;
+  }
+  if (furthest == nullptr) return;
+  BackupChain copy = *furthest;  // A fault would shorten the chain.
+  BackupState state;
+  if (state.Open(folder, &copy, {}).ok()) history->key_count = state.GetKeys().size();
+}
+
+// Returns the history that the user most likely wants, and the reason.
+std::pair<const BackupHistory*, const char*> FindLikelyHistory(const BackupFolder& folder,
+                                                               HistoryList histories,
+                                                               const std::set<std::string>& members) {
+  const char* reason = "its cluster ran last. Check that it is not a drill or a clone";
+  // A rule counts only if it leaves a history.
+  const auto rule_out = [&](const auto& is_unlikely, const char* why) {
+    if (std::ranges::all_of(histories, is_unlikely)) return;
+    if (std::erase_if(histories, is_unlikely) != 0) reason = why;
+  };
+  rule_out(
+      [&](const BackupHistory* history) {
+        return !history->members.empty() &&
+               std::ranges::none_of(history->members, [&](const std::string& member) {
+                 return member.find('=') != std::string::npos && members.contains(member);
+               });
+      },
+      "it is the last one with the configured members");
+  rule_out([](const BackupHistory* history) { return IsForcedAlone(*history); },
+           "force_new_cluster has started the other one on a single member");
+  // An older empty start that has outgrown the data before it was probably intended.
+  const HistoryList left = histories;
+  rule_out(
+      [&](const BackupHistory* history) {
+        return std::ranges::any_of(ListEarlierData(folder, *history), [&](const BackupHistory* earlier) {
+          const bool is_smaller = std::tie(history->key_count, history->last.revision) <
+                                  std::tie(earlier->key_count, earlier->last.revision);
+          return std::ranges::count(left, earlier) != 0 && (history == left.back() || is_smaller);
+        });
+      },
+      "it has the data from before the empty start");
+  const auto last_sign_ms = [](const BackupHistory* history) {
+    return std::max(history->last.time_ms, history->marked_ms);
+  };
+  return {std::ranges::max(histories, {}, last_sign_ms), reason};
+}
+
+}  // namespace
+
+std::string DescribeHistories(const BackupFolder& folder, const HistoryList& histories) {
+  std::string text;
+  for (const BackupHistory* const history : histories) text += "\n  " + DescribeHistory(folder, *history);
+  return text;
+}
+
+std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
+                           const std::set<std::string>& members) {
+  for (BackupHistory* const history : histories) {
+    folder->ReadOrigin(history);
+    if (folder->options.counts_keys) CountHistoryKeys(folder, history);
+  }
+  const auto [likely, reason] = FindLikelyHistory(*folder, histories, members);
+  const std::string text = DescribeHistories(*folder, histories);
+  // Only its full backup tells whether a history without a parent began empty.
+  if (likely->members.empty() && likely->parent == 0 && likely->history != histories.front()->history) {
+    return text +
+           "\n  The last one may have begun empty, but its backup is unreadable. If it is encrypted, add "
+           "--encryption-key-file.";
+  }
+  return absl::StrCat(text, "\n  The likely choice is --history=", doctor::HexId(likely->id), ", because ",
+                      reason, ".");
+}
+
+std::string WarnOfEmptyStart(BackupFolder* folder, BackupHistory* history) {
+  if (history->parent != 0 || history == &folder->histories.front()) return "";  // This saves a download.
+  folder->ReadOrigin(history);
+  HistoryList earlier;
+  const std::vector<const BackupHistory*> found = ListEarlierData(*folder, *history);
+  for (BackupHistory& each : folder->histories) {
+    if (std::ranges::count(found, &each) != 0 && each.EndsBefore(*history)) earlier.push_back(&each);
+  }
+  if (earlier.empty()) return "";
+  return "history " + doctor::HexId(history->id) + " began empty at " +
+         FormatPointInTime(history->first.time_ms) +
+         ", and lacks the earlier data. For that data, use --history with one of these:" +
+         DescribeHistories(*folder, earlier);
+}
+
+bool IsForcedAlone(const BackupHistory& history) {
+  return !history.record.empty() && history.record.back().kind == ForkKind::kForced &&
+         CountHistoryMembers(history) == 1;
+}
+
+size_t CountHistoryMembers(const BackupHistory& history) {
+  return static_cast<size_t>(std::ranges::count_if(
+      history.members, [](const std::string& member) { return member.find('=') == std::string::npos; }));
+}
+
+}  // namespace keyway

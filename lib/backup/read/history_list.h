@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Describes the histories of a folder for a user who must choose one. Nothing here decides what is restored.
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "backup/read/backup_catalog.h"
+
+namespace keyway {
+
+using HistoryList = std::vector<BackupHistory*>;
+
+// Returns an indented line for each history, with what has been read of it. Each line starts with a line break.
+std::string DescribeHistories(const BackupFolder& folder, const HistoryList& histories);
+
+// Reads the origins and the keys of the histories, and returns their lines and one that suggests the likely history.
+// `members` is RestoreTarget::members.
+std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
+                           const std::set<std::string>& members);
+
+// Returns a warning if the history began empty after one with data, and otherwise an empty string.
+std::string WarnOfEmptyStart(BackupFolder* folder, BackupHistory* history);
+
+// Returns whether force_new_cluster has started the history, and it has no other member.
+bool IsForcedAlone(const BackupHistory& history);
+size_t CountHistoryMembers(const BackupHistory& history);
+
+}  // namespace keyway
