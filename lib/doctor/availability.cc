@@ -72,6 +72,19 @@ bool IsSilencedByLink(const Survey& survey, const MemberView& silent, const Memb
   });
 }
 
+// A member that is cut off from the leader gets no report from it. The leader still runs if a follower is connected to it.
+bool IsLeaderBehindCut(const Survey& survey, const MemberView& silent) {
+  const auto is_cut_off = [](const MemberView& member) {
+    return member.answers() && !member.IsFenced() && !HasLeader(member);
+  };
+  const auto follows = [&](const MemberView& member) {
+    return HasLeader(member) && member.status.leader() == silent.member.id() &&
+           CountPeerConnections(member, silent) > 0;
+  };
+  return silent.endpoint.empty() && std::ranges::any_of(survey.members, is_cut_off) &&
+         std::ranges::any_of(survey.members, follows);
+}
+
 // A snapshot can fill a slow link, so that the reports of its sender and its receiver arrive late. Returns whether that
 // explains the silent member, and reports a receiver.
 bool CheckSilencedBySnapshot(const Survey& survey, const MemberView& silent, Diagnosis* diagnosis) {
@@ -168,8 +181,8 @@ void CheckQuorum(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& each : survey.members) {
     if (each.answers()) continue;
     diagnosis->Skip(kMeasuredPromises, each.name() + " does not answer");
-    if (survey.adoptions.contains(each.endpoint) || CheckSilencedBySnapshot(survey, each, diagnosis))
-      continue;
+    if (survey.adoptions.contains(each.endpoint)) continue;
+    if (CheckSilencedBySnapshot(survey, each, diagnosis) || IsLeaderBehindCut(survey, each)) continue;
     const auto has_broken_link = [&](const MemberView& peer) { return IsSilencedByLink(survey, each, peer); };
     if (std::ranges::none_of(survey.members, has_broken_link))
       ReportSilentMember(each, 2 * healthy > voters, diagnosis);
@@ -266,8 +279,9 @@ void CheckDiskProbes(const MemberView& member, Diagnosis* diagnosis) {
         Cause::kDiskUnusable, member.name(),
         "cannot use the directory of [" + Joined(member.metrics.ListLabels(name, "section"), "] and [") +
             "]: " + Joined(member.metrics.ListLabels(name, "reason"), "; "),
-        "If its files are gone, a restart loses its data: run `keywayctl snapshot save FILE` now, and "
-        "replace the member. "
+        "If its files are gone, a restart loses its data: run `keywayctl snapshot save FILE` now. Then "
+        "replace "
+        "the member, or restore that file if no majority of the voters has its data. "
         "Otherwise check the mount, the permissions, the free space and inodes, and the limit of open files");
   }
   for (const std::string section : {"storage", "log"}) {
@@ -339,18 +353,41 @@ void CheckProgress(const Survey& survey, const MemberView& member, Diagnosis* di
   }
 }
 
+// Names the link that has cut a member off, or returns an empty string if the member reaches no other peer either.
+std::string DescribeLeaderLink(const Survey& survey, const MemberView& member, uint64_t leader_id) {
+  const MemberView* maybe_leader = nullptr;
+  std::vector<std::string> reached;
+  for (const MemberView& peer : survey.members) {
+    if (peer.member.id() == leader_id) {
+      maybe_leader = &peer;
+    } else if (CountPeerConnections(member, peer) > 0) {
+      reached.push_back(peer.name());
+    }
+  }
+  if (maybe_leader == nullptr || reached.empty()) return "";
+  const std::string text = "has no contact with the leader " + maybe_leader->name();
+  if (CountPeerConnections(member, *maybe_leader) > 0)
+    return text + ", although they are connected: the link may drop large packets";
+  return text + ", although it is connected to " + Joined(reached, ", ") +
+         ": the link to the leader is broken";
+}
+
 void CheckRole(const Survey& survey, const MemberView& member, Diagnosis* diagnosis) {
   // Only the metrics tell a learner that is to be promoted from a standby or a read replica.
   if (member.member.islearner() && !member.metrics.empty() && member.Count("keyway_is_read_replica") <= 0) {
     diagnosis->Add(Cause::kLearnerNotPromoted, member.name(), "is a learner and does not vote",
                    "Run `keywayctl member promote " + HexId(member.member.id()) + "` when it has caught up");
   }
-  if (HasLeader(member) || std::ranges::none_of(survey.members, HasLeader)) return;
-  const std::string text = member.DescribeImpairment();
-  diagnosis->Add(Cause::kMemberCutOff, member.name(), text.empty() ? "has no contact with the leader" : text,
-                 "Check the network between its peer URL (" + Joined(member.member.peerurls()) +
-                     ") and the other members. It sends its clients to them, and resumes by itself. See " +
-                     kTroubleshootingPage);
+  const auto led = std::ranges::find_if(survey.members, HasLeader);
+  if (HasLeader(member) || led == survey.members.end()) return;
+  std::string text = DescribeLeaderLink(survey, member, led->status.leader());
+  if (text.empty()) text = member.DescribeImpairment();
+  diagnosis->Add(
+      Cause::kMemberCutOff, member.name(), text.empty() ? "has no contact with the leader" : text,
+      "Check the network between its peer URL (" + Joined(member.member.peerurls()) +
+          ") and the other members. If a ping passes, check the firewalls and the MTU. It sends its "
+          "clients to the others, and resumes by itself. See " +
+          kTroubleshootingPage);
 }
 
 // Two followers need their connection only after the leader has failed.

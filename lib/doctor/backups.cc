@@ -108,10 +108,11 @@ constexpr BackupFault kBackupFaults[] = {
      "Look for backup_gap and backup_failed in its log"},
     {"keyway_backup_other_histories", Cause::kBackupAmbiguous,
      "shares its backup destination with another history, so a restore needs --history",
-     "A clone, a rollback, a drill or another cluster has written there. List the histories with "
-     "`keywayctl snapshot list --ranges FOLDER`. The member's log names its own in backup_has_rivals. "
-     "Move the files of the others away, and give each cluster its own destination. "
-     "See /usr/share/doc/keyway/operate/backup-branches.md"},
+     "A clone, a rollback, a drill or another cluster has written there. Compare the histories with "
+     "`keywayctl snapshot list --ranges FOLDER`. Keep all their files, because each may have the only copy "
+     "of "
+     "its writes. Give each cluster its own destination. See "
+     "/usr/share/doc/keyway/operate/backup-branches.md"},
     {"keyway_backup_destination_differs", Cause::kBackupDestinationDiffers,
      "does not see the leader's backups in its own destination",
      "Give all members one shared directory or bucket, or set members = \"all\""},
@@ -133,6 +134,21 @@ bool CheckLeaderTakesBackups(const Survey& survey, Diagnosis* diagnosis) {
   return true;
 }
 
+void CheckEmptyStart(const Survey& survey, Diagnosis* diagnosis) {
+  const auto member = std::ranges::find_if(survey.members, [](const MemberView& one) {
+    return one.Count("keyway_backup_cluster_began_empty") > 0;
+  });
+  if (member == survey.members.end()) return;
+  diagnosis->Add(
+      Cause::kClusterBeganEmpty, "cluster",
+      "began empty, as after the loss of all disks. Its backup destination has earlier data that it does not "
+      "serve",
+      "Stop the clients, and keep all backup files, because they may be the only copy of that data. Find its "
+      "history with `keywayctl snapshot restore FOLDER --config FILE --dry-run`, and restore it: see "
+      "/usr/share/doc/keyway/operate/backup.md#restore-a-backup. If this cluster is meant to be a new one, "
+      "give it a destination of its own");
+}
+
 }  // namespace
 
 void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
@@ -148,6 +164,7 @@ void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
   }
   if (std::ranges::none_of(survey.members, HasBackup)) return;
   diagnosis->Include(Promise::kBackup);
+  CheckEmptyStart(survey, diagnosis);
   double success_s = 0;
   for (const MemberView& member : survey.members) success_s = std::max(success_s, FindLastSuccess(member));
   bool has_cause = CheckLeaderTakesBackups(survey, diagnosis);

@@ -45,6 +45,7 @@ constexpr Consequences kConsequences[] = {
     {Cause::kNoQuorum, Reach::kCluster,
      kNoService | kNoBackup |
          MakeCauseSet(Cause::kLearnerNotPromoted, Cause::kBackupUnattended, Cause::kNotChecked)},
+    {Cause::kClusterBeganEmpty, Reach::kCluster, MakeCauseSet(Cause::kBackupAmbiguous)},
     {Cause::kMemberDamaged, Reach::kSubject, kNoService},
     {Cause::kMemberDamaged, Reach::kCluster, kNoBackup | MakeCauseSet(Cause::kRequestsFailing)},
     {Cause::kMigrationFence, Reach::kCluster,

@@ -116,6 +116,34 @@ TEST_F(Promises, AMemberThatTheLeaderReachesIsNotDown) {
   EXPECT_EQ(ListCauses(), "member_lagging c");
 }
 
+TEST_F(Promises, AMemberThatIsCutOffNamesItsLinkAndDoesNotBlameTheLeader) {
+  survey_.members[0].error = "no report";
+  survey_.members[0].metrics = {};
+  survey_.members[2].status.set_leader(0);
+  AddMetric(2, "etcd_network_active_peers{Local=\"3\",Remote=\"2\"} 1");
+  EXPECT_TRUE(Has(ListCauses(), "member_down a"));
+
+  AddMetric(1, "etcd_network_active_peers{Local=\"2\",Remote=\"1\"} 1");
+  EXPECT_EQ(ListCauses(), "member_cut_off c");
+  EXPECT_TRUE(Has(TextOf(survey_), "c has no contact with the leader a, although it is connected to b"));
+
+  AddMetric(2, "etcd_network_active_peers{Local=\"3\",Remote=\"1\"} 1");
+  EXPECT_TRUE(Has(TextOf(survey_), "the link may drop large packets"));
+}
+
+TEST_F(Promises, AnEmptyStartBesideBackupsIsCriticalAndMovesNoFile) {
+  const std::string backup =
+      "keyway_backup_last_success_timestamp_seconds 1\nkeyway_backup_other_histories 1";
+  AddMetric(0, backup);
+  EXPECT_EQ(ListCauses(), "backup_ambiguous a");
+  EXPECT_TRUE(Has(TextOf(survey_), "Keep all their files"));
+
+  AddMetric(0, "keyway_backup_cluster_began_empty 1");
+  EXPECT_EQ(ListCauses(), "cluster_began_empty cluster");
+  EXPECT_EQ(Diagnose(survey_).findings.front().severity(), "critical");
+  EXPECT_TRUE(Has(TextOf(survey_), "restore-a-backup"));
+}
+
 TEST_F(Promises, AMemberThatReceivesASnapshotShowsItsProgress) {
   AddMetric(2, "keyway_snapshot_phase 1\nkeyway_snapshot_done_bytes 2e9");
   EXPECT_EQ(ListCauses(), "member_lagging c");

@@ -123,7 +123,8 @@ void CheckClearLeftovers(const MemberView& member, Diagnosis* diagnosis) {
   for (const std::string& name : member.metrics.ListLabels("keyway_encryption_clear_leftover", "directory")) {
     diagnosis->Add(Cause::kClearTextLeft, member.name(),
                    "is encrypted, but keeps old data in clear text in " + name,
-                   "Delete that directory from its data directory, or move it to another disk");
+                   "Move that directory from its data directory to an encrypted disk. Delete it only if you "
+                   "no longer need its keys, which may exist nowhere else");
   }
 }
 

@@ -43,6 +43,7 @@ tests:
       - {series: 'keyway_backup_last_gap_timestamp_seconds{job="keyway", instance="b"}', values: 5000x90}
       - {series: 'keyway_finding{job="keyway", instance="b", finding="primary_site_lost", subject="site east", severity="warning"}', values: 1x90}
       - {series: 'keyway_finding{job="keyway", instance="b", finding="cluster_split", subject="c", severity="warning"}', values: 1x90}
+      - {series: 'keyway_finding{job="keyway", instance="b", finding="cluster_began_empty", subject="c", severity="warning"}', values: 1x90}
       - {series: 'keyway_finding{job="keyway", instance="b", finding="store_full", subject="c", severity="warning"}', values: 1x90}
       - {series: 'keyway_finding{job="keyway", instance="b", finding="disk_stalled", subject="c", severity="warning"}', values: 1x90}
       - {series: 'keyway_finding{job="keyway", instance="b", finding="member_down", subject="c", severity="warning"}', values: 1x90}
@@ -81,6 +82,7 @@ tests:
           - {labels: '{alertname="KeywayDoctorNotRunning"}', value: 1}
           - {labels: '{alertname="KeywayPrimarySiteLost"}', value: 1}
           - {labels: '{alertname="KeywayTwoClusters"}', value: 1}
+          - {labels: '{alertname="KeywayClusterBeganEmpty"}', value: 1}
           - {labels: '{alertname="KeywayAlarm"}', value: 1}
           - {labels: '{alertname="KeywayStalledDisk"}', value: 1}
           - {labels: '{alertname="KeywayPeerUnreachable"}', value: 1}

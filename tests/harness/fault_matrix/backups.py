@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Backups that are not written, cannot be restored, or do not expire."""
 
+import re
+import shutil
 import threading
 from collections.abc import Callable
 from typing import Any
 
+from harness.backups import restore
 from harness.client import rpc
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section, wait_until_saved
@@ -132,6 +135,26 @@ def backups_in_local_folders(scene: Scene) -> Steps:
     scene.expect_advice(finding, "one shared directory")
     add_lines(victim, *shared)
     restart(victim)
+
+
+@row("cluster_began_empty")
+def empty_start_beside_the_backups(scene: Scene) -> Steps:
+    node = scene.make_cluster(1).one
+    folder = scene.cluster.directory / "backups"
+    add_lines(node, *make_section(folder))
+    scene.start()
+    put(node, b"/app/color", b"blue")
+    wait_until_saved(node)
+    node.kill()
+    shutil.rmtree(node.data_dir)
+    node.start().wait_ready()
+    finding = yield Expected("cluster", "began empty")
+    scene.expect_advice(finding, "keep all backup files", "snapshot restore FOLDER --config FILE --dry-run")
+    likely = re.findall(r"--history=\w+", restore(node, folder, "--dry-run", code=3))[0]
+    node.kill()
+    restore(node, folder, likely, "--replace")
+    node.start().wait_ready()
+    assert node.client.get(b"/app/color").kvs[0].value == b"blue"
 
 
 @row("backup_ambiguous")

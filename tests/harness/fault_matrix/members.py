@@ -129,6 +129,17 @@ def isolated_member(scene: Scene) -> Steps:
     heal()
 
 
+@row("member_cut_off", is_long=True)
+def broken_link_to_the_leader(scene: Scene) -> Steps:
+    scene.make_linked_cluster()
+    leader = scene.start().leader()
+    scene.keep_leader(leader)
+    victim = next(node for node in scene.cluster if node is not leader)
+    heal = scene.begin(scene.cluster.cut(victim, [leader]))
+    yield Expected(victim.name, f"no contact with the leader {leader.name}.*is broken", witness=victim)
+    heal()
+
+
 @row("peer_link_down")
 def broken_link_between_followers(scene: Scene) -> Steps:
     scene.make_linked_cluster()
