@@ -203,6 +203,19 @@ int Client::Retry(RetryPolicy* policy, const std::function<int()>& attempt) {
   }
 }
 
+int Client::ConfirmCurrent() {
+  constexpr std::chrono::seconds kWaitMax{10};  // --command-timeout may be meant for a long download.
+  if (const int code = Connect(); code != kOk) return code;
+  etcdserverpb::RangeRequest request;
+  request.set_key("health");
+  request.set_count_only(true);
+  etcdserverpb::RangeResponse ignored;
+  const Deadline deadline = std::min(Timeout(), std::chrono::steady_clock::now() + kWaitMax);
+  const int code = CallOnce(kRange.path, request, &ignored, deadline, /*has_alternative=*/true);
+  // A member checks the permission after the quorum has answered.
+  return status_.detail() == KW_DETAIL_PERMISSION_DENIED ? kOk : code;
+}
+
 int Client::PrepareRetry(RetryPolicy* policy, int code) {
   if (code == kInterrupted) return code;
   const Deadline now = std::chrono::steady_clock::now();

@@ -46,6 +46,8 @@ class Client {
   }
   // Connects and runs `attempt` until it succeeds or `policy` gives up. A failed attempt must Keep() its status.
   int Retry(RetryPolicy* policy, const std::function<int()>& attempt);
+  // Proves with a linearizable read that the member has all acknowledged writes. An impaired member fails at once.
+  int ConfirmCurrent();
   // Prepares the next attempt after a failure with exit code `code`. Returns kOk if there is to be one, kInterrupted if
   // WakeAt() ends the pause, and otherwise `code`.
   int PrepareRetry(RetryPolicy* policy, int code);

@@ -102,7 +102,18 @@ int RunHashKv(const Context& context, bool of_cluster, int64_t revision) {
   request.set_revision(revision);
   const auto answers = AskAll<etcdserverpb::HashKVResponse>(
       context, endpoints, [&request](Client* client, etcdserverpb::HashKVResponse* response) {
-        return client->Call(kHashKV, request, response);
+        if (const int code = client->Connect(); code != kOk) return code;
+        // The hash of a given revision does not depend on whether the member is current.
+        const bool is_current = request.revision() != 0 || client->ConfirmCurrent() == kOk;
+        const std::string doubt = client->error();
+        const int code = client->Call(kHashKV, request, response);
+        if (code != kOk || is_current) return code;
+        std::fprintf(stderr,
+                     "Warning: %s may be behind the cluster. Its hash is of revision %lld, and it has completed no "
+                     "linearizable read (%s).\n",
+                     client->endpoint().c_str(), static_cast<long long>(response->hash_revision()),
+                     EscapeControls(doubt).c_str());
+        return code;
       });
   Json json = Json::array();
   Table table({"ENDPOINT", "HASH", "HASH REVISION"}, Table::Cells::kRight);

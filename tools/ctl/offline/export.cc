@@ -236,6 +236,9 @@ int RunExport(const std::string& path, const ExportFlags& flags) {
   if (!error.empty()) return Fail(kError, error);
   PrintLine("Exported to " + path + ", up to revision " + Joined(said["revision"]) + "; last entry: term " +
             Joined(said["term"]) + ", index " + Joined(said["index"]));
+  std::fflush(stdout);
+  std::fprintf(stderr, "Note: a stopped member may be behind. Other members may have writes after revision %s.\n",
+               Joined(said["revision"]).c_str());
   return kOk;
 }
 

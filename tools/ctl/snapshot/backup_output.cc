@@ -62,7 +62,7 @@ PlaceStatus ReadLink(BackupPlace* place, const std::string& name, Link* out) {
 }
 
 std::string RefuseToOverwrite(const std::string& file) {
-  return file + " exists and is not a backup: choose another name, or delete it first";
+  return file + " exists and is not a backup: choose another name";
 }
 
 // Returns an error text if the object exists and is not a backup. Credentials that may only write cannot tell, and pass.

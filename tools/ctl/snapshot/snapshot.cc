@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <deque>
 #include <fstream>
 #include <memory>
 #include <thread>
@@ -207,47 +208,83 @@ std::string CheckPart(const std::string& part, const BackupFile& base) {
   return error;
 }
 
-// Where it was, at whichever member has it: after a lost connection, or for what an interrupted run has left. False: that
-// cannot be, and it has to begin anew.
-bool GoOn(const Context& context, Download* download) {
+// Continues a download at the member that still has its snapshot, after a lost connection or an interrupted run. Returns
+// that member's endpoint, or an empty string if the download must restart.
+std::string ResumeDownload(const Context& context, Download* download) {
   auto end = std::chrono::steady_clock::now() + kKept;
   while (download->sent_bytes() != 0 && std::chrono::steady_clock::now() < end) {
     bool is_gone = true;
     for (const std::string& endpoint : context.flags.endpoints) {
       const uint64_t before = download->sent_bytes();
       Client client(context, {endpoint});
-      if (client.Connect() == kOk && download->Run(&client, true).empty()) return true;
+      if (client.Connect() == kOk && download->Run(&client, true).empty()) return endpoint;
       const int code = client.status().code;
       const bool has_ended = client.error().find(std::strerror(ECONNREFUSED)) != std::string::npos;
       is_gone = is_gone && (has_ended || code == RpcStatus::kNotFound || code == RpcStatus::kAborted);
       if (download->sent_bytes() > before) end = std::chrono::steady_clock::now() + kKept;
     }
-    if (is_gone) return false;
+    if (is_gone) return "";
     std::this_thread::sleep_for(std::chrono::milliseconds(200));  // Spares members that refuse at once.
   }
-  return false;
+  return "";
 }
 
-// From the first member that gives all of it. Returns an error text.
-std::string Save(const Context& context, bool needs_consent, BackupOutput* output, Download* download) {
-  if (output->TakeUp(kKept.count()) && download->TakePart().empty() && GoOn(context, download)) return "";
+// The member that a backup comes from.
+struct SaveSource {
+  std::string endpoint;
+  std::string doubt;  // Why its linearizable read has failed, or an empty string.
+};
+
+SaveSource ProbeSource(const Context& context, const std::string& endpoint) {
+  Client client(context, {endpoint});
+  return {endpoint, client.ConfirmCurrent() == kOk ? "" : client.error()};
+}
+
+// Downloads from the first current member that sends everything, or else from any other. Returns an error text.
+std::string Save(const Context& context, bool needs_consent, BackupOutput* output, Download* download,
+                 SaveSource* source) {
+  const auto resume = [&] {
+    const std::string endpoint = ResumeDownload(context, download);
+    if (!endpoint.empty() && endpoint != source->endpoint) *source = ProbeSource(context, endpoint);
+    return !endpoint.empty();
+  };
+  if (output->TakeUp(kKept.count()) && download->TakePart().empty() && resume()) return "";
   std::string errors;
-  std::vector<std::string> endpoints = context.flags.endpoints;
-  for (size_t at = 0; at < endpoints.size(); ++at) {
-    Client client(context, {endpoints[at]});
+  std::deque<SaveSource> queue;
+  for (const std::string& endpoint : context.flags.endpoints) queue.push_back({endpoint, ""});
+  for (bool has_repeated = false; !queue.empty();) {
+    *source = queue.front();
+    queue.pop_front();
+    Client client(context, {source->endpoint});
     const bool is_connected = client.Connect() == kOk;
+    if (is_connected && source->doubt.empty() && client.ConfirmCurrent() != kOk) {
+      queue.push_back({source->endpoint, client.error()});
+      continue;
+    }
     if (is_connected && needs_consent) {
-      if (std::string refusal = CheckClearBackup(context, endpoints[at]); !refusal.empty()) return refusal;
+      if (std::string refusal = CheckClearBackup(context, source->endpoint); !refusal.empty()) return refusal;
     }
     const std::string error = is_connected ? download->Run(&client, false) : client.error();
     if (error.empty()) return "";
     errors += (errors.empty() ? "" : "; ") + error;
     if (!is_connected || client.status().code != RpcStatus::kUnavailable) continue;
     Advise(error + ": resuming after " + ByteSize(download->sent_bytes()));
-    if (GoOn(context, download)) return "";
-    if (endpoints.size() == context.flags.endpoints.size()) endpoints.push_back(endpoints[at]);  // Once more.
+    if (resume()) return "";
+    if (!std::exchange(has_repeated, true)) queue.push_back({source->endpoint, ""});
   }
   return errors.empty() ? "no endpoint was specified" : errors;
+}
+
+void WarnOfStaleSource(const Context& context, const SaveSource& source) {
+  Client client(AllowLocalLogin(context), {source.endpoint});
+  etcdserverpb::StatusResponse status;
+  const bool has_status = client.Call(kStatus, {}, &status) == kOk;
+  const std::string revision =
+      has_status ? "is at revision " + std::to_string(status.header().revision()) : "has an unknown revision";
+  std::fprintf(stderr,
+               "Warning: this backup may lack acknowledged writes. It is from %s, which %s, and has completed no "
+               "linearizable read (%s). If the cluster has a quorum, add its other members to --endpoints.\n",
+               source.endpoint.c_str(), revision.c_str(), EscapeControls(source.doubt).c_str());
 }
 
 int RunSave(const Context& context, const SaveFlags& flags) {
@@ -271,10 +308,12 @@ int RunSave(const Context& context, const SaveFlags& flags) {
   if (keys != nullptr) output.Encrypt(*keys, base.id());
   Download download(&output, maybe_base, flags.has_timeout);
   const bool needs_consent = keys == nullptr && !flags.is_plain && !flags.allows_clear_text;
-  error = Save(context, needs_consent, &output, &download);
+  SaveSource source;
+  error = Save(context, needs_consent, &output, &download, &source);
   if (error.empty() && maybe_base != nullptr) error = CheckPart(output.part(), base);
   if (error.empty()) error = output.Keep();
   if (!error.empty()) return Fail(kError, error);
+  if (!source.doubt.empty()) WarnOfStaleSource(context, source);
   if (output.is_stdout() || flags.is_quiet) return kOk;
   PrintLine("Snapshot saved at " + flags.file);
   if (RunsAsEtcdTool() && !download.server_version().empty()) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The state of scheduled backups, and the download of a new one.
-import { post } from "../api/http.js";
+import { call, isLeaderless, post } from "../api/http.js";
 import { listMembers } from "../api/monitor.js";
 import { session } from "../api/session.js";
 import { formatAge, formatBytes, formatCount, formatDuration, formatPlural } from "../lib/format.js";
@@ -68,6 +68,17 @@ function renderExposure() {
   return renderNotice(isLate ? "warn" : "good", title, backup_saved_revision ? `${loss} ${saved}` : saved);
 }
 
+/**
+ * Tells whether the member completes a linearizable read.
+ * @param {AbortSignal} signal
+ */
+const isMemberCurrent = async (signal) =>
+  !isLeaderless() &&
+  call("kv/range", { key: "AA==", count_only: true }, { signal }).then(
+    () => true,
+    () => false,
+  );
+
 /** @param {AbortSignal} signal */
 function confirmDownload(signal) {
   const progress = h("p", { class: "muted", role: "status" });
@@ -83,6 +94,7 @@ function confirmDownload(signal) {
     action: "Download",
     isHarmless: true,
     async run() {
+      const isCurrent = await isMemberCurrent(signal);
       const { body } = await post("keyway/backup", [{}], signal);
       let bytes = 0;
       const counter = new TransformStream({
@@ -97,7 +109,8 @@ function confirmDownload(signal) {
         );
       });
       saveFile(file, `keyway-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}.db`);
-      return `Downloaded ${formatBytes(bytes)}`;
+      const doubt = ". It may lack acknowledged writes, because this member reaches no quorum";
+      return `Downloaded ${formatBytes(bytes)}${isCurrent ? "" : doubt}`;
     },
   });
 }

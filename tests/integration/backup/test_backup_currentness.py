@@ -1,0 +1,46 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Commands that copy or hash data prefer a current member, and warn if they have none."""
+
+import json
+import pathlib
+from typing import Any
+
+import pytest
+
+from harness.cluster import wait_until
+from harness.ctl import ctl, run_ctl
+from harness.faults import FaultyCluster
+
+pytestmark = [pytest.mark.usefixtures("keyway_only"), pytest.mark.slow]
+
+
+def test_a_member_that_is_cut_off_is_the_last_choice(label: str, tmp_path: pathlib.Path) -> None:
+    base = tmp_path / "base.db"
+    commands = [("snapshot", "save"), ("snapshot", "save", "--base", base), ("export",)]
+
+    def save(nodes: list[Any], number: int) -> tuple[int, str]:
+        file = tmp_path / f"{len(nodes)}-{number}"
+        warning = run_ctl(nodes, *commands[number], file).stderr
+        return json.loads(ctl("snapshot", "status", file, "-w", "json"))["revision"], warning
+
+    with FaultyCluster("keyway", label, has_links=True, encryption="0") as cluster:
+        stale, current, _ = cluster.start()
+        wait_until("a backup without a warning", lambda: not run_ctl(stale, "snapshot", "save", base).stderr)
+        old = wait_until("a write", lambda: stale.client.put(b"early", b"")).header.revision
+        with cluster.cut(stale, cluster):
+            new = wait_until("a write", lambda: current.client.put(b"late", b"", timeout=2)).header.revision
+            stale.wait_for_log("member_impaired")
+
+            for number in range(len(commands)):
+                # An election on a busy machine can leave no member current for a moment.
+                wait_until("a current backup", lambda n=number: not save([stale, current], n)[1])
+                file = tmp_path / f"2-{number}"
+                assert json.loads(ctl("snapshot", "status", file, "-w", "json"))["revision"] >= new
+
+                revision, warning = save([stale], number)
+                assert revision == old
+                assert "may lack acknowledged writes" in warning and f"at revision {old}," in warning
+            assert f"Its hash is of revision {old}," in run_ctl(stale, "endpoint", "hashkv").stderr
+        stale.kill()
+        exported = run_ctl(current, "export", tmp_path / "stopped.db", "--data-dir", stale.data_dir)
+        assert "a stopped member may be behind" in exported.stderr
