@@ -131,3 +131,12 @@ def test_a_cluster_that_never_had_a_quorum_is_not_healthy(make_cluster):
     error = ctl("endpoint", "health", "--cluster", "--command-timeout=60s", node=node, code=1)
 
     assert "Start a majority" in error
+
+
+def test_a_name_that_is_too_long_is_refused_with_the_limit(make_cluster):
+    node = make_cluster(1, of="keyway", tls="0").one
+    for command in (("user", "add", "--no-password"), ("role", "add")):
+        assert "the name has 1025 bytes, and the limit is 1024" in ctl(
+            *command, "n" * 1025, node=node, code=1
+        )
+        ctl(*command, "n" * 1024, node=node)

@@ -17,10 +17,15 @@ namespace {
 // One call, whose success is a line.
 template <typename Request, typename Response>
 int CallAndSay(const Context& context, const Method<Request, Response>& method, const Request& request,
-               const std::string& line) {
+               const std::string& line, const std::string& new_name = "") {
   Client client(context);
   Response response;
   const int code = client.Call(method, request, &response);
+  constexpr size_t kNameBytesMax = 1024;
+  if (client.status().detail() == KW_DETAIL_REQUEST_TOO_LARGE && new_name.size() > kNameBytesMax) {
+    return Fail(code, client.error() + ": the name has " + std::to_string(new_name.size()) +
+                          " bytes, and the limit is " + std::to_string(kNameBytesMax));
+  }
   if (code != kOk) return client.Report(code);
   return Show(context, response, [&] { PrintRawLine(line); });
 }
@@ -115,7 +120,7 @@ int RunUserAdd(const Context& context, const PasswordFlags& flags, const Argumen
   request.set_name(name);
   if (!flags.has_none) request.set_password(password);
   request.mutable_options()->set_no_password(flags.has_none);
-  return CallAndSay(context, kUserAdd, request, "User " + name + " created");
+  return CallAndSay(context, kUserAdd, request, "User " + name + " created", name);
 }
 
 int RunUserPassword(const Context& context, bool is_interactive, const Arguments& arguments) {
@@ -338,7 +343,7 @@ void AddRoleCommands(Command* root, const Context* context) {
             Needs(1, "role add command requires role name as its argument", [=](const Arguments& words) {
               etcdserverpb::AuthRoleAddRequest request;
               request.set_name(words[0]);
-              return CallAndSay(*context, kRoleAdd, request, "Role " + words[0] + " created");
+              return CallAndSay(*context, kRoleAdd, request, "Role " + words[0] + " created", words[0]);
             }));
   role->Add("delete <role>", "Delete a role",
             Needs(1, "role delete command requires role name as its argument", [=](const Arguments& words) {
