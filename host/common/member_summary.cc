@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "host/common/config_file.h"
+#include "host/common/generated_config.h"
 #include "host/common/installation.h"
 #include "kernel/config/stacks.h"
 
@@ -70,9 +71,11 @@ absl::StatusOr<MemberSummary> ReadMemberSummary(const std::string& path, const s
   std::vector<ConfigError> errors;
   std::string text;
   const Config config = ReadConfigFile(path, data_dir, **loader, &errors, &text);
+  // The state in a generated file is that of the last start. The flags decide the next one.
+  const bool is_state_new = !config.join_existing && !config.policy.start.is_auto && !IsGeneratedConfig(text);
   MemberSummary summary = {.data_dir = config.data_dir,
                            .member_count = config.members.size(),
-                           .is_state_new = !config.join_existing && !config.policy.start.is_auto,
+                           .is_state_new = is_state_new,
                            .quota_bytes = config.quota_bytes,
                            .request_bytes_max = config.request_bytes_max,
                            .txn_ops_max = config.txn_ops_max};

@@ -23,9 +23,6 @@ inline constexpr char kLauncherInputsVariable[] = "KEYWAY_LAUNCHER_INPUTS";
 // The exit code of a restart check that cannot get the master key of the data. Other faults have the codes of a start.
 inline constexpr int kRestartCheckKeyLostCode = 6;
 
-// keyway-etcd begins the configurations that it generates with this text.
-inline constexpr char kGeneratedConfigStart[] = "# Generated from etcd's flags";
-
 // Joins any texts into the value of one variable.
 inline std::string JoinQuotedWords(const std::vector<std::string>& words) {
   std::ostringstream text;

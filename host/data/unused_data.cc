@@ -153,7 +153,9 @@ std::string UnusedData::BeginRestore() {
       std::error_code code;
       (void)layout::ListPluginEntries(directory.path, &code);
       if (code) return ExplainFileFailure("list", directory.path, code);
-      return directory.path + " is not empty. Restore into an empty or new directory";
+      return directory.path +
+             " is not empty. Restore into an empty or new directory, or set the data aside with "
+             "`keywayctl snapshot restore --replace`";
     }
   }
   if (std::string fault = CreateSyncedDirectory(ResolveDirectory(data_dir_)); !fault.empty() || !can_mark_)

@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "host/common/config_file.h"
+#include "host/common/generated_config.h"
 #include "host/common/machine_defaults.h"
 #include "host/common/restart_check.h"
 #include "host/live/overlay.h"
@@ -67,7 +68,7 @@ void LogChanges(const std::vector<OptionChange>& changes, const OptionTable& in_
 bool IsGeneratedByLauncher(const std::string& path) {
   std::ifstream file(path);
   std::string line;
-  return std::getline(file, line) && line.starts_with(kGeneratedConfigStart);
+  return std::getline(file, line) && IsGeneratedConfig(line);
 }
 
 }  // namespace

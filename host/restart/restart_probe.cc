@@ -20,6 +20,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_replace.h"
+#include "host/common/generated_config.h"
 #include "host/common/installation.h"
 #include "host/common/restart_check.h"
 #include "host/plugins/dist_lock.h"
@@ -94,7 +95,7 @@ RestartProbe::RestartProbe(const DaemonOptions& options, const Config& config, s
       config_text_(std::move(config_text)),
       data_dir_flag_(options.data_dir),
       config_stamp_(StampFile(config.file)),
-      is_config_reread_(CanBeReread(config.file) && !config_text_.starts_with(kGeneratedConfigStart)),
+      is_config_reread_(CanBeReread(config.file) && !IsGeneratedConfig(config_text_)),
       launcher_(layout::FindProgram("keyway-etcd")),
       launcher_arguments_(TakeQuotedWords(kLauncherArgumentsVariable)),
       launcher_inputs_(TakeQuotedWords(kLauncherInputsVariable).value_or(std::vector<std::string>())),

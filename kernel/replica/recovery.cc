@@ -103,7 +103,7 @@ bool Recovery::ReadMeta(std::string* error) {
     return false;
   }
   if (out_.meta.is_restoring) {
-    *error = "a restore into this data directory was interrupted. Delete the directory and restore again";
+    *error = "a restore into this data directory was interrupted. Restore again with --replace";
     return false;
   }
   if (!out_.meta.fenced.empty()) {

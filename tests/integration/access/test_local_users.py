@@ -57,6 +57,27 @@ def test_a_backup_is_not_given_to_who_has_made_the_folder_first(node, tmp_path):
     assert not list(theirs.iterdir())
 
 
+def test_a_restore_creates_a_separate_log_for_the_owner_only_if_root_has_chosen_the_path(node, tmp_path):
+    node.start().wait_ready()
+    ctl("snapshot", "save", tmp_path / "s.db", "--allow-clear-text", node=node)
+    assert node.stop() == 0
+    shutil.rmtree(node.data_dir)
+    node.data_dir.mkdir()
+    give_away(node.data_dir)
+    log = tmp_path / "disk" / "log"
+    log.parent.mkdir(0o755)
+    node.config_path.write_text(node.config().replace("[log]\n", f'[log]\ndir = "{log}"\n'))
+    restore = ("snapshot", "restore", tmp_path / "s.db", "--config", node.config_path)
+
+    node.config_path.chmod(0o666)
+    assert f"install -d -m 700 -o {NOBODY} {log}" in ctl(*restore, code=1)
+    assert not log.exists()
+
+    node.config_path.chmod(0o600)
+    ctl(*restore)
+    assert {path.stat().st_uid for path in (log, *log.iterdir())} == {NOBODY}
+
+
 def test_a_link_of_theirs_does_not_get_a_tree_of_roots_closed(node, tmp_path):
     tree = tmp_path / "usr"
     tree.mkdir()

@@ -93,6 +93,31 @@ def test_a_killed_restore_does_not_block_the_next(make_cluster, backup):
     assert "is not empty" in restore(node, backup, code=1)
 
 
+def test_replace_keeps_the_earlier_data_and_needs_a_stopped_member_and_a_good_backup(make_cluster, backup):
+    node = make_cluster(1, tls="0").one
+    node.client.put(b"newer", b"1")
+    assert "is running" in restore(node, backup, "--replace", code=1)
+    node.stop()
+    damaged = backup.with_name("damaged.db")
+    damaged.write_bytes(backup.read_bytes()[:-32] + bytes(32))
+    assert "checksum" in restore(node, damaged, "--replace", code=3)
+    restore(node, backup, "--replace", "--dry-run")
+    assert not list(node.data_dir.glob("*/removed-*"))
+
+    for _ in range(2):
+        restore(node, backup, "--replace")
+
+    assert_restored(node.start())
+    node.stop()
+    earlier = node.data_dir.rename(node.directory / "earlier")
+    node.data_dir.mkdir()
+    for name in ("storage", "log"):
+        assert (earlier / name / "removed-2").is_dir()
+        (earlier / name / "removed-1").rename(node.data_dir / name)
+    node.start().wait_ready()
+    assert node.client.get(b"newer").kvs
+
+
 @pytest.mark.parametrize("put_back", [shutil.move, copy_over], ids=["moved", "copied"])
 def test_data_that_is_put_back_after_a_killed_restore_is_kept(make_cluster, backup, tmp_path, put_back):
     node = make_cluster(1, tls="0").one

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "migrate/initial_copy.h"
 
-#include <fcntl.h>
-#include <sys/file.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -10,8 +8,6 @@
 #include <filesystem>
 
 #include "commands.h"
-#include "host/common/member_summary.h"
-#include "keyway/entry_names.hpp"
 #include "layout/disk_files.h"
 #include "offline/master_keys.h"
 
@@ -28,11 +24,6 @@ absl::StatusOr<path> FindStore(const RestoreFlags& place) {
   if (error.empty()) error = StorePath(place, &store);
   if (!error.empty()) return absl::FailedPreconditionError(error);
   return path(store);
-}
-
-bool IsDirectoryInUse(const path& directory) {
-  const layout::OpenFile file(directory / entry_names::kLock, O_RDONLY | O_NOFOLLOW);
-  return file.get() < 0 ? errno != ENOENT : ::flock(file.get(), LOCK_SH | LOCK_NB) != 0;
 }
 
 }  // namespace
@@ -78,46 +69,6 @@ absl::Status MakeInitialCopy(Cluster* source, const RestoreFlags& place) {
   }
   std::filesystem::remove(snapshot, code);
   return absl::OkStatus();
-}
-
-absl::StatusOr<std::vector<std::string>> SetDataAside(const RestoreFlags& place) {
-  KW_MIGRATE_LET(store, FindStore(place));
-  path log = place.log_directory.empty() ? path(place.data_directory) / "log" : path(place.log_directory);
-  if (!place.config_file.empty()) {
-    KW_MIGRATE_LET(member, ReadMemberSummary(place.config_file, place.data_directory));
-    if (member.store_dir.empty() || member.log_dir.empty()) {
-      return absl::FailedPreconditionError(
-          "the [storage] or [log] plugin has no option `dir`, so its data cannot be set aside");
-    }
-    log = member.log_dir;
-  }
-  if (IsDirectoryInUse(store) || IsDirectoryInUse(log)) {
-    return absl::FailedPreconditionError(
-        "the member that uses " + store.string() +
-        " is running, or its files are not readable. Stop all members of the new "
-        "cluster first. Nothing was changed");
-  }
-  std::string name;
-  std::error_code code;
-  for (int number = 1; name.empty() || std::filesystem::exists(store / name, code) ||
-                       std::filesystem::exists(log / name, code);
-       ++number) {
-    name = std::string(entry_names::kSetAsidePrefix) + std::to_string(number);
-  }
-  std::vector<std::string> kept;
-  for (const path& directory : {log, store}) {
-    const std::vector<path> entries = layout::ListPluginEntries(directory, nullptr);
-    if (entries.empty()) continue;
-    std::filesystem::create_directory(directory / name, directory, code);
-    for (const path& entry : entries) {
-      if (!code) std::filesystem::rename(entry, directory / name / entry.filename(), code);
-    }
-    if (code)
-      return absl::FailedPreconditionError("cannot move the files in " + directory.string() + ": " +
-                                           code.message());
-    kept.push_back(directory / name);
-  }
-  return kept;
 }
 
 }  // namespace keyway::ctl::migrate

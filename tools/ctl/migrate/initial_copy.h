@@ -14,7 +14,5 @@ namespace keyway::ctl::migrate {
 absl::StatusOr<bool> NeedsInitialCopy(const RestoreFlags& place);
 // Restores a snapshot of the source into the empty store, marked as a copy. It forks, so no other thread may exist.
 absl::Status MakeInitialCopy(Cluster* source, const RestoreFlags& place);
-// Moves a stopped member's store and log into subdirectories that it ignores, and returns their paths.
-absl::StatusOr<std::vector<std::string>> SetDataAside(const RestoreFlags& place);
 
 }  // namespace keyway::ctl::migrate

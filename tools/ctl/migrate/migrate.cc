@@ -7,6 +7,7 @@
 #include "migrate/initial_copy.h"
 #include "migrate/migrate_source.h"
 #include "migrate/subcommands.h"
+#include "offline/restore_place.h"
 #include "output/output.h"
 
 namespace keyway::ctl {
@@ -130,7 +131,8 @@ absl::Status Restart(Clusters* clusters, const MigrationFlags& flags) {
   if (!flags.has_place())
     return absl::InvalidArgumentError("--config is required: give this member's configuration");
   KW_MIGRATE_TRY(CheckOldClusterServes(&clusters->old_side));
-  KW_MIGRATE_LET(kept, SetDataAside(flags.place));
+  KW_MIGRATE_LET(directories, FindMemberDirectories(flags.place));
+  KW_MIGRATE_LET(kept, SetDataAside(directories));
   if (!kept.empty()) Announce("The earlier data is kept in " + Joined(kept, " and ") + ".");
   if (flags.joins) {
     Announce("This member gets its data from the others when it starts.");

@@ -27,14 +27,11 @@
 #include "host/common/installation.h"
 #include "host/common/member_summary.h"
 #include "output/json.h"
-#include "keyway/directory.hpp"
 #include "keyway/etcd_file.hpp"
 #include "keyway/etcd_wal.hpp"
 #include "keyway/features.h"
 #include "keyway/migration.h"
-#include "keyway/owner.hpp"
 #include "keyway/replace_file.hpp"
-#include "keyway/trust.hpp"
 #include "offline/backup_destination.h"
 #include "offline/keywayd.h"
 #include "offline/master_keys.h"
@@ -43,6 +40,7 @@
 #include "output/progress.h"
 #include "backup/read/remote_backup.h"
 #include "backup/read/restore_records.h"
+#include "offline/restore_place.h"
 #include "offline/restore_report.h"
 
 namespace keyway::ctl {
@@ -325,43 +323,6 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
   return AppendEncryptionSection(out);
 }
 
-// Makes this process the user who has to own the store. keywayd checks that the directory is empty. The threads for the
-// checksum and the progress may be running, but they create no files.
-std::string TakePlace(fs::path store, const RestoreFlags& flags) {
-  std::error_code code;
-  const fs::path data_directory = store.parent_path();
-  for (store = fs::absolute(store, code); !fs::exists(store, code) && store.has_relative_path();) {
-    store = store.parent_path();
-  }
-  // Its owner gets all that the backup has.
-  struct stat parent = {};
-  const std::string fault = WalkPath(store, [&](const std::string& place, const struct stat& info) {
-    if (::geteuid() == 0 && CouldBePlanted(info, parent) && !IsTrusted(info.st_uid)) {
-      return place + " belongs to user " + std::to_string(info.st_uid) +
-             ", who would get the data, and any user could have created it there. Restore as that user, or "
-             "choose another directory";
-    }
-    if (!S_ISLNK(info.st_mode)) parent = info;
-    return std::string();
-  });
-  if (!fault.empty() || ::geteuid() != 0) return fault;
-  std::vector<std::string> needed = {store};
-  if (!flags.config_file.empty()) {
-    const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
-    if (!member.ok()) return MessageOf(member.status());
-    needed.push_back(flags.config_file);
-    needed.insert(needed.end(), member->needed_files.begin(), member->needed_files.end());
-  }
-  const bool needs_root =
-      !std::ranges::all_of(needed, [&](const std::string& file) { return OwnerCanRead(store, file); });
-  if (!needs_root) return BecomeOwnerOf(store);
-  if (std::string link_fault = FaultOfLinks(data_directory / "member"); !link_fault.empty()) return link_fault;
-  CreateFilesAsOwnerOf(store);
-  // keywayd acts as this directory's owner. It reports a missing directory, but cannot see a failed fsync.
-  if (MakeDirectories(data_directory) != EIO) return "";
-  return "cannot create " + data_directory.string() + ": " + std::strerror(EIO);
-}
-
 // Runbooks for etcd move only member/ out of a restored directory. With this stamp in it, keyway-etcd refuses the result
 // instead of serving the old data or an empty store. See tools/etcd/data_dir.h.
 void WriteMemberStamp(const fs::path& data_directory) {
@@ -386,7 +347,10 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const Progres
   RestoreRecords records(state);
   on_progress("preparing", 0, 0);
   if (error.empty()) error = records.Prepare(store);
-  if (error.empty()) error = TakePlace(store, flags);
+  if (!error.empty()) return error;
+  const absl::StatusOr<MemberDirectories> directories = FindMemberDirectories(flags);
+  error = directories.ok() ? TakePlace(store, *directories, flags) : MessageOf(directories.status());
+  if (error.empty() && flags.replaces_data) error = ReplaceMemberData(*directories);
   if (!error.empty()) return error;
   std::signal(SIGPIPE, SIG_IGN);  // It says why it ends.
   Keywayd keywayd;
@@ -534,6 +498,15 @@ std::string StorePath(const RestoreFlags& flags, std::string* out) {
   return MessageOf(member.status());
 }
 
+std::string FindLogPath(const RestoreFlags& flags, std::string* out) {
+  base_config::BaseConfig base;
+  std::string error = LoadBase(flags, &base);
+  const base_config::Section* const log = base.Find("log");
+  *out = flags.log_directory.empty() && log != nullptr ? log->GetText("dir") : flags.log_directory;
+  if (out->empty()) *out = flags.data_directory + "/log";
+  return error;
+}
+
 std::string CheckState(const RestoreFlags& flags) {
   if (flags.config_file.empty()) return "";
   const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
@@ -572,7 +545,8 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
                                 .s3_endpoint = flags.s3_endpoint,
                                 .download_directory = store,
                                 .on_progress = on_progress,
-                                .defers_checksum = !flags.is_dry_run},
+                                .defers_checksum = !flags.is_dry_run && !flags.replaces_data,
+                                .counts_keys = true},
                                &found));
   // A damaged file explains any other failure.
   const auto fail = [&](int code) {
@@ -686,6 +660,9 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
             "Use only this cluster's backups, if several clusters share the folder. `snapshot list` shows the IDs.")
       ->Add("history", &target->history,
             "Use only this history and its ancestors, if several histories fit. `snapshot list` shows the IDs.")
+      ->Add("replace", &flags->replaces_data,
+            "Move the stopped member's store and log into their subdirectories removed-N, once the backup is "
+            "verified. Nothing is deleted.")
       ->Add("dry-run", &flags->is_dry_run, "Verify the backups and show the result, but write nothing.")
       ->Add("initial-memory-map-size", &flags->ignored_map_bytes,
             "Accepted for compatibility with etcdutl. It has no effect.")

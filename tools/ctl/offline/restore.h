@@ -23,6 +23,7 @@ struct RestoreFlags {
   RestoreTarget target;
   bool is_time_an_age = false;
   bool is_dry_run = false;
+  bool replaces_data = false;  // Existing data is set aside.
   int64_t ignored_map_bytes = 0;
   bool is_quiet = false;
   bool marks_as_copy = false;  // The new cluster starts as the read-only copy of a migration.
@@ -36,6 +37,8 @@ void AddPlaceFlags(Command* command, RestoreFlags* flags);
 std::string CheckPlaceFlags(const RestoreFlags& flags);
 // Where the store will be. An error text, or nothing and `out`.
 std::string StorePath(const RestoreFlags& flags, std::string* out);
+// Finds the directory of the log if there is no --config. Returns an error text.
+std::string FindLogPath(const RestoreFlags& flags, std::string* out);
 // Members without data join whoever has some only if their configuration says that there is a cluster. Returns an error text.
 std::string CheckState(const RestoreFlags& flags);
 

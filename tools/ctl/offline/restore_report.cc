@@ -66,8 +66,7 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Foun
       same +
       " on every voter before you start any of them, and check that all print this cluster ID. Set [cluster] "
       "state = \"existing\" on every member, unless it is \"auto\": with \"new\", members that were not "
-      "restored "
-      "would serve an empty store.";
+      "restored would serve an empty store. With etcd's flags, that is --initial-cluster-state.";
   if (!flags.log_directory.empty()) {
     text += "\nThe log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
             " into the configuration, too.";

@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+#pragma once
+
+#include <string_view>
+
+namespace keyway {
+
+// Returns whether keyway-etcd has written this configuration, as it does at every start. tools/etcd/data_dir.h has the
+// header.
+inline bool IsGeneratedConfig(std::string_view text) {
+  return text.starts_with("# Generated from etcd's flags");
+}
+
+}  // namespace keyway
