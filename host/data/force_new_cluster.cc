@@ -47,7 +47,8 @@ std::string ForceNewCluster(Config config, const core::CoreConfig& core, PluginL
        {"revision", plan.revision},
        {"keys", plan.keys},
        {"hint",
-        "all other members are removed: delete their data directories, and remove force_new_cluster"}});
+        "all other members are removed: move their data aside, because it may have later writes, and remove "
+        "force_new_cluster"}});
   return "";
 }
 

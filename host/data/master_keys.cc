@@ -138,8 +138,9 @@ std::string FindClearLeftovers(const Config& config) {
   }
   if (found.empty()) return "";
   found.pop_back();
-  return absl::StrCat("[encryption] is on, but these directories hold old data in clear text:", found,
-                      ". Delete them or move them elsewhere. Nothing was changed");
+  return absl::StrCat(
+      "[encryption] is on, but these directories hold old data in clear text:", found,
+      ". Move them elsewhere, or delete them if you no longer need that data. Nothing was changed");
 }
 
 }  // namespace keyway

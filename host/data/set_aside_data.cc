@@ -30,7 +30,9 @@ void ReportSetAsideData(const Config& config, Logger* logger, MetricsRegistry* m
   for (const std::string& path : ListClearSetAsideData(config.data_dir)) {
     Log(logger, KW_LOG_WARN, "clear_text_left",
         {{"directory", path},
-         {"hint", "[encryption] is on, but this directory holds old data in clear text. Delete or move it"}});
+         {"hint",
+          "[encryption] is on, but this directory holds old data in clear text. Move it to an "
+          "encrypted disk, or delete it if you no longer need its keys"}});
   }
   metrics->AddCollector([data_dir = config.data_dir](MetricSink& sink) {
     for (const std::string& path : ListClearSetAsideData(data_dir)) {
