@@ -102,9 +102,10 @@ def test_every_command_of_the_page_about_backups_works(follow):
     machine.run("keywayctl snapshot verify")
     machine.run("keywayctl snapshot list")
     assert "Nothing was written" in machine.run("keywayctl snapshot restore")
-    for command in ("systemctl stop", "mkdir", "mv", "keywayctl snapshot restore", "systemctl start"):
+    for command in ("systemctl stop", "keywayctl snapshot restore", "systemctl start"):
         machine.run(command)
     assert machine.sh("keywayctl get day") == "day\ntuesday\n"
+    assert machine.sh("stat --format=%U /var/lib/keyway/*/removed-1") == "keyway\nkeyway\n"
     machine.page.check_all_were_taken()
 
 

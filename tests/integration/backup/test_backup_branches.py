@@ -110,7 +110,9 @@ def test_the_drill_of_the_manual_leaves_the_destination_alone(
 
     (tmp_path / "drill.toml").write_text(adapt(read_blocks(PAGE, "toml")[0]))
     restoring, starting, reading = (
-        adapt(line).split()[1:] for line in "\n".join(read_commands(PAGE)).splitlines() if line
+        adapt(line).split()[1:]
+        for line in "\n".join(read_commands(f"{PAGE}#Rehearse a restore")).splitlines()
+        if line
     )
     node.stop()
     files = set(folder.iterdir())
