@@ -221,8 +221,8 @@ std::string DataDir::CheckPlaces(const base_config::BaseConfig& base) const {
     return "this member has a store in " + store + ", but it is configured with the empty directory " +
            store_dir_ +
            ". Name the store as [storage] dir in the base file, or move it. To start with an empty store, "
-           "delete " +
-           store;
+           "move " +
+           store + " elsewhere";
   }
   return "";
 }
