@@ -102,7 +102,7 @@ def kill_with_stalled_databases(past: Past) -> None:
     past.rng.choice([kill_all, kill_after_member_change])(past)
     for member, file in files.items():
         # etcd writes its database before each snapshot, so an older database would be damage.
-        if not re.search("(saved|applying) snapshot", member.log()[log_sizes[member] :]):
+        if not re.search("(saved|applying|applied) snapshot", member.log()[log_sizes[member] :]):
             file.write_bytes(copies[member])
 
 

@@ -80,7 +80,8 @@ def copy_directory(source: pathlib.Path, target: pathlib.Path) -> None:
 
 def read_raft_log(member: Member) -> RaftLog:
     def find() -> re.Match[str] | None:
-        if not (found := RAFT_START.search(member.read_current_log())):
+        has_exited = not member.alive()  # A removed member exits soon after it has logged the line.
+        if not (found := RAFT_START.search(member.read_current_log())) and has_exited:
             member.check_alive()
         return found
 
@@ -110,7 +111,7 @@ def check_promises(state: State, traffic: Traffic) -> list[str]:
 def restart_etcd(cluster: OracleCluster, traffic: Traffic) -> Oracle:
     for member in cluster:
         member.start_with(*PATIENT_FLAGS)
-    logs = {member: read_raft_log(member) for member in cluster if not member.is_leaving}
+    logs = {member: read_raft_log(member) for member in cluster}
     newest = max(cluster.voters, key=lambda member: logs[member])
     print("logs:", *(f"{member.name} {tuple(log)}" for member, log in logs.items()))
     if len(cluster.nodes) > 1:
@@ -121,7 +122,7 @@ def restart_etcd(cluster: OracleCluster, traffic: Traffic) -> Oracle:
         raise NoOracleError(f"etcd's own restart is wrong: {problems[0]}")
     leaders = [member for member in cluster if "became leader" in member.read_current_log()]
     last_entry = max(log.last_entry for log in logs.values())
-    has_kept = all(member in logs and logs[member].last_entry == last_entry for member in leaders)
+    has_kept = all(logs[member].last_entry == last_entry for member in leaders)
     return Oracle(state, logs, has_kept)
 
 
@@ -232,7 +233,7 @@ def run_trial(seed: int, label: str) -> None:
         )
         try:
             live_past(past, release)
-        except (MemberExitedError, TimeoutError) as error:
+        except (MemberExitedError, TimeoutError, subprocess.TimeoutExpired) as error:
             raise NoOracleError(f"etcd has failed before its last stop: {error}") from error
         for member in cluster:
             copy_directory(member.data_dir, cluster.directory / "stopped" / member.name)

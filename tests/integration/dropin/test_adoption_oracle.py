@@ -14,7 +14,8 @@ from harness.control_plane import on_keyway_by_itself  # noqa: F401
 from harness.etcd_oracle.members import RELEASES
 from harness.etcd_oracle.trial import NoOracleError, choose_release, run_trial
 
-DEFAULT_SEEDS = (0, 1, 2, 3)
+# One for each release. They have a learner, a restore, diverged logs, and a change of members just before the kill.
+DEFAULT_SEEDS = (84, 5, 10, 35)
 
 
 def select_seeds() -> Sequence[int]:
