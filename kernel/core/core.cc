@@ -177,6 +177,10 @@ void Core::OnApplied(const raft::Entry& entry) {
     if (failed()) return;
   }
   if (is_of_new_term) service_.proposals.OnEntryTerm(entry.term);
+  // No client could renew a lease until now, which may be long after the election if the followers needed a snapshot.
+  if (is_of_new_term && entry.term == raft_->term() && raft_->role() == raft::Role::kLeader) {
+    state_.leases->RestartClocks(static_cast<int64_t>(self_.now_ms()));
+  }
   if (deps_.on_applied) deps_.on_applied(entry.index);
 }
 

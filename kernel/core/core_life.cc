@@ -58,7 +58,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
                 &std::addressof(lifecycle_)->failover},
                [this](const raft::Entry& entry) { OnApplied(entry); }),
       lifecycle_(MakeLifecycle()),
-      published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade,
+      published_({&self_, raft_, &state_, &roster_, &damage_, &service_.reads, &service_.upgrade,
                   &service_.availability, inbox}) {
   self_.has_volatile_store = engine_.is_volatile();
   if (deps.make_host) service_.SetHost(deps.make_host(&service_));

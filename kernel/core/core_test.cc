@@ -30,6 +30,10 @@ class TurnTest : public testing::Test {
   ~TurnTest() override { Stop(); }
 
   void Start() {
+    Load();
+    Run();
+  }
+  void Load() {
     core_.reset();
     metrics_.emplace();
     core_.emplace(CoreConfig{.name = "a", .initial_members = {{"a", {"http://a:1"}}}},
@@ -46,7 +50,6 @@ class TurnTest : public testing::Test {
     std::string error;
     ASSERT_TRUE(core_->Recover(&error)) << error;
     core_->Begin(now_ns_);
-    Run();
   }
   void Stop() {
     core_->Finish();
@@ -115,6 +118,32 @@ TEST_F(TurnTest, AWriteIsAnsweredOnlyWhenTheLogHasIt) {
   Turn();
 
   EXPECT_TRUE(put.is_ok());
+}
+
+TEST_F(TurnTest, LeaseClocksStartWithTheLeadersFirstEntry) {
+  Asked<kw_lease_request> grant(KW_REQ_LEASE_GRANT);
+  grant.request.id = 7;
+  grant.request.ttl_s = 10;
+  Submit(grant.get());
+  Run();
+  ASSERT_TRUE(grant.is_ok());
+  Stop();
+  Load();
+  while (core_->raft()->role() != raft::Role::kLeader) {
+    lanes_.Run();
+    Turn();
+  }
+  ASSERT_NE(core_->raft()->TermAt(core_->raft()->applied_index()), core_->raft()->term());
+
+  now_ns_ += 60'000'000'000;
+  Run();
+
+  Asked<kw_lease_request> renewal(KW_REQ_LEASE_KEEP_ALIVE);
+  renewal.request.id = 7;
+  Submit(renewal.get());
+  Run();
+  ASSERT_TRUE(renewal.is_ok());
+  EXPECT_EQ(renewal.reply->lease->ttl_s, 10);
 }
 
 TEST_F(TurnTest, AReadTakesOneTurnAndLeavesNothingToDo) {

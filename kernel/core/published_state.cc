@@ -63,19 +63,26 @@ void PublishedState::Update() {
   if (state_.serving == 0 && !parts_.self->awaits_auth) UpdateServing();
 }
 
+// Most clients take a learner's refusal as final, so a member that may be a voter must not appear to be a learner. Raft
+// knows only the applied membership, which lacks a new voter or a promotion until the member has caught up.
+bool PublishedState::IsLearner() const {
+  const raft::Raft& raft = *parts_.raft;
+  if (raft.IsVoter() || parts_.self->failed() || parts_.state->members.IsRemoved(raft.id())) return false;
+  const bool is_replaying = raft.applied_index() < committed_ && !parts_.state->is_partial && state_.corrupt == 0;
+  return !is_replaying && parts_.roster->IsSelfLearner();
+}
+
 void PublishedState::UpdateLeader() {
   const raft::Raft& raft = *parts_.raft;
   const uint64_t leader = raft.leader();
   Store(&state_.leader_id, leader);
   Store(&state_.raft_term, raft.term());
-  // A removed member must refuse clients as stopped. Refused as by a learner, many would not try another endpoint.
-  const bool is_stopped = parts_.self->failed() || parts_.state->members.IsRemoved(raft.id());
   const bool is_read_replica = parts_.self->config.policy.IsReadReplica(parts_.state->members, raft.id());
   if (is_read_replica != (state_.is_read_replica != 0))
     parts_.self->rare_metrics.SetReadReplica(is_read_replica);
   // In this order, a member that changes between voter and read replica never appears to be a plain learner.
   if (is_read_replica) Store<uint64_t>(&state_.is_read_replica, 1);
-  std::atomic_ref(state_.is_learner).store(raft.IsVoter() || is_stopped ? 0 : 1, std::memory_order_release);
+  std::atomic_ref(state_.is_learner).store(IsLearner() ? 1 : 0, std::memory_order_release);
   if (!is_read_replica) std::atomic_ref(state_.is_read_replica).store(0, std::memory_order_release);
   if (leader != 0) {
     Store<uint64_t>(&state_.leader_lost_ns, 0);
@@ -87,7 +94,7 @@ void PublishedState::UpdateLeader() {
   const CoreMetrics& metrics = parts_.self->metrics;
   Set(metrics.has_leader, leader != 0);
   Set(metrics.is_leader, raft.role() == raft::Role::kLeader);
-  Set(metrics.is_learner, !raft.IsVoter());
+  Set(metrics.is_learner, state_.is_learner != 0);
   Set(metrics.proposals_committed, static_cast<int64_t>(raft.commit_index()));
   Set(metrics.proposals_applied, static_cast<int64_t>(raft.applied_index()));
 }
@@ -126,7 +133,7 @@ void PublishedState::UpdateServing() {
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)
     return;
   // A learner that has its data serves what a learner may.
-  if (!raft.IsVoter() && state_.is_read_replica == 0 && !parts_.self->awaits_data) return StartServing();
+  if (state_.is_learner != 0 && state_.is_read_replica == 0 && !parts_.self->awaits_data) return StartServing();
   is_asking_ = true;
   parts_.reads->Confirm([this](bool is_confirmed) {
     is_asking_ = false;

@@ -9,6 +9,7 @@
 #include "kernel/base/inbox.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/integrity/damage.h"
+#include "kernel/replica/membership/roster.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/availability/availability.h"
 #include "kernel/service/cluster/cluster_upgrade.h"
@@ -25,6 +26,7 @@ class PublishedState {
     Self* self;
     const std::unique_ptr<raft::Raft>& raft;
     const State* state;
+    const Roster* roster;
     const Damage* damage;
     Reads* reads;
     const ClusterUpgrade* upgrade;
@@ -44,6 +46,7 @@ class PublishedState {
   void UpdateServing();
   void StartServing();
   bool IsAwaitingPromotion() const;
+  bool IsLearner() const;
   bool IsPublished() const;
   bool HasAwaitedData() const;
 

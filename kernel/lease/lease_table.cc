@@ -109,7 +109,11 @@ void LeaseTable::Promote(int64_t now_ms, int64_t extend_ms) {
   primary_ = true;
   expected_.clear();
   coming_.clear();
-  promoted_ms_ = now_ms + extend_ms;
+  RestartClocks(now_ms + extend_ms);
+}
+
+void LeaseTable::RestartClocks(int64_t now_ms) {
+  promoted_ms_ = now_ms;
   leadership_ = (leadership_ + 1) % (uint64_t{1} << 29);
   if (leadership_ == 0) leadership_ = 1;
 }

@@ -64,6 +64,8 @@ class LeaseTable final : public mvcc::LeaseKeys {
   // ---- leader only ----
   // Every lease gets its checkpoint or its full TTL from now, plus `extend_ms`.
   void Promote(int64_t now_ms, int64_t extend_ms);
+  // The same for a leader that stays promoted. It keeps the grants and checkpoints that it has proposed.
+  void RestartClocks(int64_t now_ms);
   void Demote() { primary_ = false; }
   bool primary() const { return primary_; }
   // Renewals may be waiting that have come at this time or later, for a quorum or for apply: no lease runs out after it

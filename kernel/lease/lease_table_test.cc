@@ -64,6 +64,20 @@ TEST(LeaseTable, GrantRefusesWhatEtcdRefuses) {
   EXPECT_EQ(table.GrantedTtl(8), 0);
 }
 
+TEST(LeaseTable, RestartedClocksGiveTheFullTtlAndKeepExpectedGrants) {
+  LeaseTable table;
+  ASSERT_TRUE(table.Grant(7, 10, 0).ok());
+  ASSERT_TRUE(table.Grant(9, 10, 0).ok());
+  table.Promote(0, 0);
+  ASSERT_TRUE(table.Grant(8, 10, 1000).ok());
+  table.ExpectGrant(9);
+
+  table.RestartClocks(60'000);
+
+  EXPECT_TRUE(table.Expired(69'999, 9).empty());
+  EXPECT_EQ(table.Expired(70'000, 9), (std::vector<int64_t>{7, 8}));
+}
+
 TEST(LeaseTable, ARevivedLeaseHasItsFullTtlAndCanBeRenewed) {
   LeaseTable table;
   table.Promote(0, 0);

@@ -119,6 +119,9 @@ void Service::Take(kw_request* request, bool has_place) {
   if (verb == nullptr) {
     return answer.Fail({KW_UNIMPLEMENTED, 0}, "this release of keywayd does not support the request kind");
   }
+  if (request->kind == KW_REQ_STATUS && is_redirectable && availability.IsStatusOutdated()) {
+    return answer.Fail(Failure(KW_DETAIL_IMPAIRED), availability.Describe());
+  }
   const bool is_at_once = verb->is_for_strangers;
   const Outcome outcome = is_at_once ? Permission(*parts_.state, *request) : CheckDoor(*request, *verb, has_place);
   if (outcome.detail == KW_DETAIL_IMPAIRED) return answer.Fail(outcome, availability.Describe());
@@ -138,7 +141,9 @@ Outcome Service::CheckDoor(const kw_request& request, const Verb& verb, bool has
   if (parts_.raft->IsVoter() || is_for_learners) return {};
   const Self& self = *parts_.self;
   if (self.config.policy.IsReadReplica(parts_.state->members, self.identity.member_id)) return {};
-  return Failure(KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER);
+  if (self.node.is_learner != 0) return Failure(KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER);
+  // This member has not applied its own addition or promotion yet. Clients retry after both refusals.
+  return Failure((request.flags & KW_REQ_REDIRECTABLE) != 0 ? KW_DETAIL_IMPAIRED : KW_DETAIL_NO_LEADER);
 }
 
 void Service::Start(const Verb& verb, Answer&& answer) {

@@ -153,10 +153,11 @@ void Joining::Adopt(const FrameHeader& header, Hello hello) {
   Identity& identity = parts_.self->identity;
   identity.cluster_id = header.cluster_id;
   identity.member_id = header.to;
-  hello.members.erase(identity.member_id);
   // Whoever restarts before it has applied its first members still has to know somebody.
   std::string known;
-  for (const auto& [id, member] : hello.members) PutBytes(&known, EncodeMember(member));
+  for (const auto& [id, member] : hello.members) {
+    if (id != identity.member_id) PutBytes(&known, EncodeMember(member));
+  }
   parts_.roster->SetAhead({hello.applied, std::move(hello.members)});
   // An initial member may receive its ID before it bootstraps, and always does if another member restores a backup. Its
   // cluster is new all the same, and must not wait for [cluster] finalize_after.

@@ -35,6 +35,16 @@ std::vector<raft::NodeId> Roster::LatestVoters() const {
   return voters;
 }
 
+bool Roster::IsSelfLearner() const {
+  const uint64_t self = self_->identity.member_id;
+  const Member* const applied = applied_->Find(self);
+  const auto ahead = ahead_.members.find(self);
+  if (ahead != ahead_.members.end() && (applied == nullptr || AppliedPosition() < ahead_.applied)) {
+    return ahead->second.is_learner;
+  }
+  return applied != nullptr && applied->is_learner;
+}
+
 std::map<uint64_t, std::vector<std::string>> Roster::PeerUrls() const {
   std::map<uint64_t, std::vector<std::string>> urls;
   for (const auto& [id, member] : applied_->members()) urls[id] = member.peer_urls;

@@ -39,6 +39,8 @@ class Roster {
   std::vector<uint64_t> PeerIds() const;
   // By whoever has applied most: this member may stand still in the middle of the log.
   std::vector<raft::NodeId> LatestVoters() const;
+  // Returns whether this member is a learner in the newest membership that it knows. It is false if it knows none.
+  bool IsSelfLearner() const;
   // Where each of them is.
   std::map<uint64_t, std::vector<std::string>> PeerUrls() const;
 

@@ -40,6 +40,23 @@ TEST_F(RosterTest, KnowsWhomSomebodyNamesThatIsAhead) {
   EXPECT_EQ(roster_.LatestVoters(), (std::vector<raft::NodeId>{1, 2, 3}));
 }
 
+TEST_F(RosterTest, IsALearnerOnlyIfTheNewestMembershipSaysSo) {
+  applied_ = {};
+  EXPECT_FALSE(roster_.IsSelfLearner());
+  Roster::Ahead ahead = AheadBy(10, {1, 2});
+  ahead.members[1].is_learner = true;
+  ASSERT_TRUE(roster_.Learn(2, ahead));
+  EXPECT_TRUE(roster_.IsSelfLearner());
+
+  ASSERT_TRUE(applied_.Apply({.kind = ChangeKind::kAdd, .member = Of(2)}).ok());
+  ASSERT_TRUE(applied_.Apply({.kind = ChangeKind::kAddLearner, .member = ahead.members[1]}).ok());
+  ASSERT_TRUE(roster_.Learn(2, AheadBy(20, {1, 2})));
+  EXPECT_FALSE(roster_.IsSelfLearner());
+
+  roster_.SetAhead({});
+  EXPECT_TRUE(roster_.IsSelfLearner());
+}
+
 TEST_F(RosterTest, BelievesNobodyWhoIsNoFurtherOrNotAMemberItself) {
   EXPECT_FALSE(roster_.Learn(2, AheadBy(0, {1, 2, 3})));
   EXPECT_FALSE(roster_.Learn(4, AheadBy(10, {1, 2, 3})));

@@ -83,14 +83,23 @@ void PeerPort::SetPeers(const std::map<uint64_t, std::vector<std::string>>& urls
   }
 }
 
+// A cluster may get its https:// URLs before its certificates. Such a URL is harmless beside one that can be dialed.
 Outcome PeerPort::CheckUrls(const std::vector<std::string>& urls) const {
   if (mutant::Is(mutant::kMemberUrlUnasked)) return {};
+  const auto is_usable = [this](const std::string& url) {
+    kw_error ignored{.size = sizeof(kw_error)};
+    return transport_->check_url(plugin_, url.c_str(), &ignored) == KW_OK;
+  };
+  constexpr std::string_view kTlsScheme = "https://";
   for (const std::string& url : urls) {
     kw_error error{};
     error.size = sizeof error;
     const int32_t code = transport_->check_url(plugin_, url.c_str(), &error);
     if (code == KW_OK) continue;
     if (code == KW_UNIMPLEMENTED) return Failure(KW_DETAIL_NO_TRANSPORT);
+    const bool lacks_only_certificates =
+        url.starts_with(kTlsScheme) && is_usable("http://" + url.substr(kTlsScheme.size()));
+    if (lacks_only_certificates && std::ranges::any_of(urls, is_usable)) continue;
     NoteUrlRefused(error.text);
     return Failure(KW_DETAIL_MEMBER_BAD_URLS);
   }

@@ -196,7 +196,9 @@ void Availability::Publish() {
 
 // Older tools take an error of Status without etcd's prefix for damaged data.
 std::string Availability::Describe() const {
-  return std::string("etcdserver: member is impaired: ") + kImpairmentTexts[reason()].cause;
+  // A refusal may precede the tick that detects a lag.
+  const uint32_t why = is_impaired() ? reason() : uint32_t{KW_IMPAIRED_CATCHING_UP};
+  return std::string("etcdserver: member is impaired: ") + kImpairmentTexts[why].cause;
 }
 
 bool Availability::NeedsCluster(const kw_request& request, const Verb& verb) const {
@@ -241,6 +243,17 @@ Outcome Availability::CheckRequest(const kw_request& request, const Verb& verb) 
   // No other member is ahead of a starting leader. A damaged member never finishes its start.
   const bool has_answer = parts_.raft->role() == raft::Role::kLeader || parts_.self->node.corrupt != 0;
   return why == KW_IMPAIRED_STARTING && has_answer ? Outcome{} : Failure(KW_DETAIL_IMPAIRED);
+}
+
+// The Status of a fenced or damaged member names the fault, which does not end by itself.
+bool Availability::IsStatusOutdated() const {
+  const Self& self = *parts_.self;
+  if (reason() == KW_IMPAIRED_FENCED || self.node.corrupt != 0) return false;
+  if (parts_.raft == nullptr || parts_.state->is_partial) return true;
+  if (parts_.state->members.Find(self.identity.member_id) == nullptr) return true;
+  const raft::Raft& raft = *parts_.raft;
+  if (self.node.serving != 0 || raft.leader() == 0 || raft.role() == raft::Role::kLeader) return false;
+  return self.awaits_data || raft.applied_index() < std::max(raft.commit_index(), leader_applied_index_);
 }
 
 bool Availability::RefusesWatch(bool is_redirectable) const {

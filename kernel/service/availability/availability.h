@@ -79,6 +79,8 @@ class Availability {
   // Returns the refusal for a request that has had no effect so far, or success if it may stay on this member.
   // Only a fenced member, or one that has not joined yet, refuses a client that would not try another member.
   Outcome CheckRequest(const kw_request& request, const Verb& verb) const;
+  // Returns whether Status would report a revision or a term that this member is about to leave far behind.
+  [[nodiscard]] bool IsStatusOutdated() const;
   [[nodiscard]] bool RefusesWatch(bool is_redirectable) const;
   // Returns whether the open watches of this kind must end in this tick.
   [[nodiscard]] bool EndsWatches(bool is_redirectable) const;

@@ -45,7 +45,7 @@ const kw_status* Maintenance::MakeStatus(Arena* arena) const {
         std::max(raft->commit_index(), raft->role() == raft::Role::kLeader ? raft->ShownIndex() : 0);
     status->raft_term = raft->term();
     status->raft_applied_index = raft->applied_index();
-    status->is_learner = raft->IsVoter() ? 0 : 1;
+    status->is_learner = raft->IsVoter() ? 0 : parts_.self->node.is_learner;
     status->history = arena->CopyOf(EncodeHistory(ReadHistory(*parts_.state, raft->applied_epoch())));
   }
   const std::vector<Alarm> alarms = ActiveAlarms(parts_.state->upkeep, *parts_.damage);

@@ -346,7 +346,8 @@ bool HttpQuery::StartLifecycleProbe(std::string_view path) {
   // API requests wait, as over gRPC. A client may take a status of 503 as final.
   const bool is_of_api = path.starts_with("/v3/") || path.starts_with("/v3beta/") || path == "/version";
   if (server.is_loading() && !is_of_api) {
-    Respond(ProbeResponse(path == "/keyway/alive" ? "" : "the node is loading its store"));
+    const bool is_liveness = path == "/keyway/alive" || path == "/livez" || path == "/livez/serializable_read";
+    Respond(ProbeResponse(is_liveness ? "" : "the node is loading its store"));
   } else if (path == "/keyway/alive") {
     StartStatus(Kind::kAlive);
   } else if (path == "/keyway/safe-to-stop") {
@@ -449,12 +450,18 @@ void HttpQuery::StartHealth(std::string_view query) {
 }
 
 void HttpQuery::ReadKey(bool is_serializable) {
+  const Server& server = io_->server();
+  const bool is_catching_up = server.impairment() == KW_IMPAIRED_CATCHING_UP;
+  // A member that joins or installs a snapshot has no keys to read. A failed liveness probe would restart the transfer,
+  // so a response of the core thread is enough.
+  const bool is_liveness = is_serializable && root_ != "readyz";
+  if (is_liveness && (is_catching_up || (!server.is_serving() && !server.is_corrupt()))) return StartStatus(kind_);
   Call* const call = io_->NewCall(&connection_->account(), this, Rpc::kRange);
   kw_range_request* const request = call->Init(&call->range, KW_REQ_RANGE, io_->now_ns() + kProbeTimeoutNs);
   request->req.flags = is_serializable ? KW_REQ_SERIALIZABLE : 0;
   // An impaired member refuses such a read at once, and names the cause. A start may be just about to end.
-  const bool is_almost_ready = io_->server().impairment() == KW_IMPAIRED_STARTING && io_->server().leader_id() != 0;
-  if (!is_serializable && !is_almost_ready) request->req.flags |= KW_REQ_REDIRECTABLE;
+  const bool is_almost_ready = server.impairment() == KW_IMPAIRED_STARTING && server.leader_id() != 0;
+  if (is_serializable ? is_catching_up : !is_almost_ready) request->req.flags |= KW_REQ_REDIRECTABLE;
   request->req.caller.kind = KW_CALLER_INTERNAL;
   call->input.Append(kProbeKey);
   request->range.key = call->input.slice();

@@ -83,7 +83,8 @@ typedef struct kw_transport {
   int32_t (*stats)(kw_plugin *plugin, uint64_t peer, kw_transport_stats *out);
   /* [any] Optional. After start(): whether a member could be at `url` [call], by its text and by what
    * this transport was given (certificates for https://), without a look at the network.
-   * INVALID_ARGUMENT names the URL and the fault. The kernel lets no member have such a URL. */
+   * INVALID_ARGUMENT names the URL and the fault. The kernel lets no member have such a URL, except for an
+   * https:// URL beside a valid one, if it is valid with http://. */
   int32_t (*check_url)(kw_plugin *plugin, const char *url, kw_error *error);
 } kw_transport;
 

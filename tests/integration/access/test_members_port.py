@@ -28,6 +28,23 @@ def test_member_at_a_url_that_the_transport_refuses_is_not_added(make_cluster):
     assert any("member_url_refused" in node.log() for node in cluster)
 
 
+@pytest.mark.parametrize("transport", ["tcp", pytest.param("grpc", marks=pytest.mark.slow)])
+def test_https_url_without_certificates_is_accepted_only_beside_a_usable_url(make_cluster, transport):
+    """Kubermatic adds the https:// URL first, and the certificates afterwards."""
+    cluster = make_cluster(2, transport=transport, tls="0")
+    leader, follower = cluster.leader_first()
+    member_id, tls_url = cluster.member_id(follower), f"https://127.0.0.1:{free_port()}"
+    for urls in ([tls_url], [follower.peer_url, "https://:7"]):
+        with pytest.raises(grpc.RpcError, match="given member URLs are invalid"):
+            leader.client.Cluster.MemberUpdate(rpc.MemberUpdateRequest(ID=member_id, peerURLs=urls))
+
+    request = rpc.MemberUpdateRequest(ID=member_id, peerURLs=[follower.peer_url, tls_url])
+    assert tls_url in str(leader.client.Cluster.MemberUpdate(request))
+    leader.kill()
+    leader.start()
+    wait_until("both members commit", lambda: leader.client.put(b"k", b"v"))
+
+
 @pytest.mark.parametrize("transport", ["tcp", "grpc"])
 def test_cluster_of_two_survives_a_wrong_peer_url_and_takes_the_correction(make_cluster, transport, stopwatch):
     """Each member ended the connection that worked, and without a majority nobody could correct the URL."""
