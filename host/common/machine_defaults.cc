@@ -2,6 +2,7 @@
 #include "host/common/machine_defaults.h"
 
 #include <malloc.h>
+#include <pthread.h>
 #include <sys/resource.h>
 
 #include <algorithm>
@@ -119,6 +120,17 @@ void ConfigureAllocator() {
   const uint64_t slack_bytes = GetMemoryBudget().allocator_slack_bytes;
   mallopt(M_TRIM_THRESHOLD, static_cast<int>(slack_bytes));
   mallopt(M_MMAP_THRESHOLD, static_cast<int>(std::min(slack_bytes, kMappedBytesMax)));
+  // RLIMIT_DATA counts whole stacks, and those of the usual 8 MiB would take 270 MiB. glibc also uses the smaller size
+  // if RLIMIT_STACK is unlimited.
+  constexpr size_t kSmallStackBytes = 2 << 20;
+  if (rlimit limit = {}; getrlimit(RLIMIT_DATA, &limit) == 0 && limit.rlim_cur < (uint64_t{2} << 30)) {
+    pthread_attr_t attributes;
+    pthread_attr_init(&attributes);
+    pthread_attr_setstacksize(&attributes, kSmallStackBytes);
+    pthread_setattr_default_np(&attributes);
+    pthread_attr_destroy(&attributes);
+    mallopt(M_ARENA_MAX, 1);  // The limit would also count the highest use of each further arena permanently.
+  }
   // Each further arena reserves addresses in steps of 64 MiB, which would use up RLIMIT_AS before the guard can act.
   if (rlimit limit = {}; getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY) {
     constexpr uint64_t kAddressBytesPerArena = uint64_t{2} << 30;

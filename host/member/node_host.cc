@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "host/common/memory_budget.h"
 #include "host/system/stderr_logger.h"
 #include "keyway/migration.h"
 
@@ -101,6 +102,7 @@ bool NodeHost::IsStarvedOfCpu() {
 
 void NodeHost::FollowMemoryLevel() {
   kernel_.SetMemoryShort(deps_.memory->is_short());
+  kernel_.LimitLargeItems(DeriveMemoryBudget(deps_.memory->usable_bytes()).revision_events_bytes);
   if (!kernel_.is_partial()) deps_.memory->SetKeyCount(kernel_.keys().key_count());
 }
 

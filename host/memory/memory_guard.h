@@ -38,6 +38,8 @@ class MemoryGuard {
   [[nodiscard]] bool is_short() const { return level() >= MemoryLevel::kShort; }
   // [any] Returns the current limit, which follows a resize of the container.
   [[nodiscard]] uint64_t limit_bytes() const { return limit_bytes_; }
+  // [any] Returns that limit without the part of an rlimit that unused mappings take.
+  [[nodiscard]] uint64_t usable_bytes() const { return usable_bytes_; }
   // [any] Returns the requests that may go on, and completes the others with an error.
   std::vector<kw_request*> Admit(std::span<kw_request* const> requests);
   // [any]
@@ -55,8 +57,7 @@ class MemoryGuard {
   const bool is_limit_fixed_ = resources::ReadMemoryLimitVariable().has_value();
   const resources::Cgroups cgroups_;
   std::atomic<uint64_t> limit_bytes_;
-  std::atomic<uint64_t> usable_bytes_ =
-      0;  // The limit, without the part of an rlimit that unused mappings take.
+  std::atomic<uint64_t> usable_bytes_ = limit_bytes_.load();
   core::Node* const node_;
   Clock* const clock_;
   Logger* const logger_;

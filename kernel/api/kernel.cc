@@ -138,6 +138,8 @@ void Kernel::SetMemoryShort(bool is_short) {
   if (!is_partial()) state_->mvcc->SetMemoryShort(is_short);
 }
 
+void Kernel::LimitLargeItems(uint64_t bytes_max) { service_->parts_.self->large_item_bytes_max = bytes_max; }
+
 void Kernel::Post(std::function<void()> work) {
   service_->parts_.inbox->Push(new Command([self = self_, work = std::move(work)] {
     if (!self->failed()) work();

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/state/store_format.h"
@@ -28,7 +29,7 @@ class HistoryCollector {
         return false;
       }
       ++revisions_;
-      events_bytes_ = 0;
+      events_bytes_ = values_bytes_ = 0;
       whole_count_ = out_->changes.size();
     }
     if (revision.sub != (revision.main == last.main ? last.sub + 1 : 0)) last_gap_ = revision.main;
@@ -36,10 +37,15 @@ class HistoryCollector {
     const mvcc::SealedRecord sealed = mvcc::OpenSealed(stored);
     // A damaged record is kept, so that the caller reports it.
     const std::string_view key = sealed.is_intact ? mvcc::RecordKey(sealed.record) : std::string_view();
-    const KeyUse use = !sealed.is_intact ? KeyUse::kKeep : span_.filter ? span_.filter(key) : KeyUse::kKeepAndCount;
+    const KeyUse use = !sealed.is_intact ? KeyUse::kKeep : span_.filter ? span_.filter(key, stored.size()) : KeyUse::kKeepAndCount;
     if (use == KeyUse::kSkip) return true;
-    if (use == KeyUse::kKeepAndCount) events_bytes_ += kEventMemoryBytes + key.size();
-    if (events_bytes_ > span_.events_bytes_max) return LeaveOutRevision(key);
+    if (use == KeyUse::kKeepAndCount) {
+      events_bytes_ += kEventMemoryBytes + key.size();
+      values_bytes_ += sealed.record.size() - key.size();
+    }
+    if (events_bytes_ > span_.events_bytes_max || values_bytes_ > std::max(span_.events_bytes_max, kEntryBytesMax)) {
+      return LeaveOutRevision(key);
+    }
     mvcc::Change& change = out_->changes.emplace_back();
     change.revision = revision;
     change.record = SharedBytes::Copy(sealed.record);
@@ -74,7 +80,7 @@ class HistoryCollector {
   int64_t seen_to_;       // A gap behind the last revision may have taken the end of it.
   int64_t last_gap_ = 0;  // Within a revision.
   size_t bytes_ = 0, revisions_ = 0;
-  size_t events_bytes_ = 0;  // Of the current revision.
+  size_t events_bytes_ = 0, values_bytes_ = 0;  // Of the current revision.
   size_t whole_count_ = 0;   // The changes before the current revision.
 };
 

@@ -37,10 +37,11 @@ enum class KeyUse : uint8_t { kSkip, kKeep, kKeepAndCount };
 struct Span {
   int64_t from = 0, to = 0;
   size_t bytes_max = 0, revisions_max = 0;
-  // A revision whose counted events need more memory is left out. Values do not count, since a request bounds them.
+  // A revision whose counted events need more memory is left out. So is one whose counted values do, if they also
+  // exceed an entry. Only puts that keep their values can write that much.
   size_t events_bytes_max = SIZE_MAX;
   // May be empty, and then all keys are kept and counted. Otherwise `revisions_max` must be 1.
-  std::function<KeyUse(std::string_view key)> filter;
+  std::function<KeyUse(std::string_view key, size_t record_bytes)> filter;
 };
 struct History {
   std::vector<mvcc::Change> changes;

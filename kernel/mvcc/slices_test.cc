@@ -4,6 +4,7 @@
 // counted, not timed: keys changed or visited by a step.
 #include <gtest/gtest.h>
 
+#include <functional>
 #include <thread>
 #include <utility>
 
@@ -280,6 +281,46 @@ TEST_F(UncachedSlicesTest, WriteTxnOverMoreThanTheCacheEndsBesideReads) {
   EXPECT_EQ(reply->results[0].record_count, 1000u);
   for (const Change& change : TakeChanges(mvcc_.get())) {
     ASSERT_NE(change.prev_revision.main, 0);
+  }
+}
+
+TEST_F(UncachedSlicesTest, AReplyAboveItsBoundIsAbandonedAndTheChangesAreTheSame) {
+  constexpr size_t kCount = 20, kValueBytes = 1000;
+  const auto for_each_key = [](auto add) {
+    return [add](TxnBuilder* builder) {
+      for (size_t i = 0; i < kCount; ++i) add(builder, KeyOf(i));
+    };
+  };
+  const std::vector<std::function<void(TxnBuilder*)>> requests = {
+      [](TxnBuilder* to) { to->Delete("k", "l", KW_DELETE_PREV_KV); },
+      [](TxnBuilder* to) {
+        to->Delete("k", KeyOf(4), KW_DELETE_PREV_KV).Nested(Txn().Delete(KeyOf(4), "l", KW_DELETE_PREV_KV));
+      },
+      for_each_key([](TxnBuilder* to, const std::string& key) { to->Delete(key, {}, KW_DELETE_PREV_KV); }),
+      for_each_key([](TxnBuilder* to, const std::string& key) { to->Put(key, "", KW_PUT_PREV_KV).Delete(key); }),
+      for_each_key([](TxnBuilder* to, const std::string& key) { to->Range(key).Delete(key); }),
+  };
+  for (size_t kind = 0; kind < requests.size(); ++kind) {
+    for (const size_t values_max : {kCount / 2, kCount * 2}) {
+      SCOPED_TRACE(testing::Message() << "request " << kind << " with room for " << values_max);
+      for (size_t i = 0; i < kCount; ++i) Put(KeyOf(i), std::string(kValueBytes, 'v'));
+      const int64_t revision = mvcc_->revision();
+      TxnBuilder builder;
+      requests[kind](&builder);
+      const ReplyPtr reply(Reply::New());
+      TxnRun run(mvcc_.get(), builder.txn(), reply.get(), values_max * kValueBytes);
+
+      for (Progress progress = Progress::kMore; progress != Progress::kDone; progress = run.Step(3)) {
+        if (progress == Progress::kBlocked) run.Resume(engine_.Read(run.missing()));
+      }
+
+      EXPECT_TRUE(run.outcome().ok());
+      EXPECT_EQ(run.is_reply_abandoned(), values_max < kCount);
+      EXPECT_LE(reply->held.size(), values_max);
+      EXPECT_EQ(reply->held.size() == kCount, !run.is_reply_abandoned());
+      EXPECT_EQ(mvcc_->revision(), revision + 1);
+      EXPECT_EQ(mvcc_->key_count(), 0U);
+    }
   }
 }
 

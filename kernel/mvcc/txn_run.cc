@@ -9,8 +9,16 @@
 
 namespace keyway::mvcc {
 
-TxnRun::TxnRun(Mvcc* mvcc, const kw_txn& txn, Reply* maybe_reply)
+uint64_t MeasureDeletedValues(const Mvcc& mvcc, const kw_op& op) {
+  if (op.kind != KW_OP_DELETE || (op.flags & KW_DELETE_PREV_KV) == 0 || op.end.len == 0) return 0;
+  constexpr int64_t kOverheadBytes = 64;  // A record's block has a header, and three lists refer to it.
+  const KeyTotals totals = mvcc.Totals(ToView(op.key), ToView(op.end));
+  return totals.keys > 1 ? static_cast<uint64_t>(totals.record_bytes + (totals.keys * kOverheadBytes)) : 0;
+}
+
+TxnRun::TxnRun(Mvcc* mvcc, const kw_txn& txn, Reply* maybe_reply, uint64_t reply_bytes_max)
     : TxnRun(mvcc, /*writes=*/true, txn, maybe_reply) {
+  reply_bytes_max_ = reply_bytes_max;
   mvcc_->BeginWrite();
 }
 
@@ -96,10 +104,18 @@ Outcome TxnRun::CheckRangeRevision(int64_t revision) {
 
 // ---- changes and reads ----
 
+bool TxnRun::KeepReply(uint64_t bytes) {
+  if (has_reply() && maybe_reply_->bytes() + bytes > reply_bytes_max_) {
+    is_reply_abandoned_ = true;
+    late_.clear();
+  }
+  return has_reply();
+}
+
 Progress TxnRun::RunOp(const TxnPlan::Op& op) {
   switch (op.op->kind) {
     case KW_OP_RANGE:
-      return maybe_reply_ == nullptr ? Progress::kDone : Range(*op.op->range, op.maybe_result);
+      return scan_.has_value() || KeepReply(0) ? Range(*op.op->range, op.maybe_result) : Progress::kDone;
     case KW_OP_PUT:
       return Put(*op.op, op.maybe_result);
     case KW_OP_DELETE:
@@ -159,7 +175,7 @@ Progress TxnRun::Put(const kw_op& op, kw_op_result* maybe_result) {
   const std::string_view key = ToView(op.key);
   std::string_view value = ToView(op.value);
   int64_t lease = op.lease;
-  const bool gives_prev = maybe_result != nullptr && (op.flags & KW_PUT_PREV_KV) != 0;
+  const bool gives_prev = (op.flags & KW_PUT_PREV_KV) != 0 && KeepReply(0);
   const bool keeps_value = (op.flags & KW_PUT_IGNORE_VALUE) != 0;
   const bool keeps_lease = (op.flags & KW_PUT_IGNORE_LEASE) != 0;
   SharedBytes newest;
@@ -170,6 +186,7 @@ Progress TxnRun::Put(const kw_op& op, kw_op_result* maybe_result) {
       records_.Want(*item, item->revision());
       if (!records_.missing().empty()) return Block();
       newest = records_.Find(*item, item->revision());
+      records_.Drop(item->revision());
     }
     if (exists && keeps_lease) lease = item->lease();
   }
@@ -184,6 +201,7 @@ Progress TxnRun::Put(const kw_op& op, kw_op_result* maybe_result) {
   if (gives_prev && newest.has_value()) {
     kw_slice* record = maybe_reply_->arena.New<kw_slice>();
     *record = newest.slice();
+    maybe_reply_->record_bytes += newest.size();
     maybe_reply_->held.push_back(std::move(newest));
     maybe_result->records = record;
     maybe_result->record_count = 1;
@@ -193,8 +211,9 @@ Progress TxnRun::Put(const kw_op& op, kw_op_result* maybe_result) {
 
 // Behind the first key of which a record is missing, it only looks what else is.
 Progress TxnRun::Delete(const kw_op& op, kw_op_result* maybe_result) {
-  const bool gives_prev = maybe_result != nullptr && (op.flags & KW_DELETE_PREV_KV) != 0;
   if (deleted_copy_ != nullptr) return GiveDeleted(maybe_result);
+  const bool gives_prev = (op.flags & KW_DELETE_PREV_KV) != 0 && has_reply() &&
+                          (deleting_ || KeepReply(MeasureDeletedValues(*mvcc_, op)));
   if (op.end.len == 0) {
     --keys_left_;
     std::optional<Item> item = mvcc_->index_.Find(ToView(op.key));
@@ -252,6 +271,7 @@ bool TxnRun::DeleteKey(std::string_view key, Item* item, bool gives_prev) {
     records_.Drop(item->revision());
     ReserveRecords(&deleted_, maybe_reply_, [this] { return mvcc_->index_.item_count(); });
     deleted_.push_back(record.slice());
+    maybe_reply_->record_bytes += record.size();
     maybe_reply_->held.push_back(std::move(record));
   }
   mvcc_->Delete(key, item);
@@ -271,16 +291,15 @@ void TxnRun::WantAhead() {
     if (i == next_) continue;  // It has said what it needs.
     const std::optional<Item> item = mvcc_->index_.Find(ToView(is_range ? op.range->key : op.key));
     if (!item.has_value()) continue;
-    const bool has_reply = maybe_reply_ != nullptr;
     VersionInfo info;
     if (is_range) {
       const int64_t revision = op.range->revision > 0 ? op.range->revision : revision_;
-      const bool is_read = has_reply && NeedsRecords(*op.range) && item->At(revision, &info);
+      const bool is_read = has_reply() && NeedsRecords(*op.range) && item->At(revision, &info);
       if (is_read && MatchesFilters(*op.range, info)) records_.Want(*item, info.revision);
     } else if (!item->tombstone()) {
       const uint32_t flags = op.kind == KW_OP_PUT ? KW_PUT_PREV_KV : KW_DELETE_PREV_KV;
       const bool keeps_value = op.kind == KW_OP_PUT && (op.flags & KW_PUT_IGNORE_VALUE) != 0;
-      if (keeps_value || (has_reply && (op.flags & flags) != 0)) records_.Want(*item, item->revision());
+      if (keeps_value || (has_reply() && (op.flags & flags) != 0)) records_.Want(*item, item->revision());
     }
   }
 }

@@ -26,6 +26,9 @@
 
 namespace keyway::mvcc {
 
+// Returns the memory that a reply needs now for the previous values of `op`, if it deletes several keys, and otherwise 0.
+uint64_t MeasureDeletedValues(const Mvcc& mvcc, const kw_op& op);
+
 // A transaction that may write, at the next revision. From its construction to kDone no other one may
 // begin, and no compaction be applied. All else goes on: what it has changed is above Mvcc::revision(),
 // where RangeReader, ReadTxnRun and watches read; CompactStep() may run, and TakeChanges() may take what
@@ -35,7 +38,8 @@ namespace keyway::mvcc {
 class TxnRun {
  public:
   // Ranges and previous pairs are read only with a reply, which gets succeeded, results and revision.
-  TxnRun(Mvcc* mvcc, const kw_txn& txn, Reply* maybe_reply);
+  // A reply that would exceed `reply_bytes_max` by more than one record is abandoned, which does not affect the changes.
+  TxnRun(Mvcc* mvcc, const kw_txn& txn, Reply* maybe_reply, uint64_t reply_bytes_max = UINT64_MAX);
   // Of ranges only, and without a claim on the store: for ReadTxnRun.
   class ReadOnly {
     friend class ReadTxnRun;
@@ -63,6 +67,8 @@ class TxnRun {
   // know what the others do, and must not go on.
   void Resume(std::vector<SharedBytes> records);
   Outcome outcome() const { return outcome_; }
+  // If this is true, the reply is incomplete and must not be sent.
+  bool is_reply_abandoned() const { return is_reply_abandoned_; }
   // After kDone: what is still to be read for the reply, if that is not all.
   std::vector<LateRange> TakeLate() { return std::move(late_); }
 
@@ -79,6 +85,9 @@ class TxnRun {
   // Of the revisions that it reads at, the first.
   int64_t lowest_revision() const { return lowest_revision_; }
 
+  bool has_reply() const { return maybe_reply_ != nullptr && !is_reply_abandoned_; }
+  // Returns whether the reply has room for `bytes` more, and abandons it otherwise.
+  bool KeepReply(uint64_t bytes);
   void Check();
   Outcome CheckOp(const kw_op& op);
   Outcome CheckRangeRevision(int64_t revision);
@@ -98,6 +107,8 @@ class TxnRun {
   const bool writes_;
   const int64_t revision_;  // Of the state before it.
   Reply* const maybe_reply_;
+  uint64_t reply_bytes_max_ = UINT64_MAX;
+  bool is_reply_abandoned_ = false;
   RunRecords records_;
   TxnPlan plan_;
   Phase phase_ = Phase::kDecide;

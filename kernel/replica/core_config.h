@@ -121,6 +121,7 @@ struct MemoryBounds {
   size_t raft_cache_bytes = kRaftCacheBytes;
   size_t unstored_bytes_max = kUnstoredBytesMax;
   // The memory for the events of one revision that watches read from the engine. A watch that needs more is canceled.
+  // Their previous values may take as much again.
   size_t revision_events_bytes_max = SIZE_MAX;
 };
 

@@ -4,6 +4,7 @@
 // turn, where it says what happens, and how it ends for good. [core]
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <memory>
@@ -52,7 +53,13 @@ class Self {
   uint32_t bootstrapped_with = 0;
   // This member is new, and may lack data that was written before it started. It serves no local reads meanwhile.
   bool awaits_data = false;
-  bool is_short_of_memory = false;  // The host sets it, and the kernel only publishes it to the plugins.
+  // The host sets these two. They differ between members, so they may decide a response, but never a change.
+  bool is_short_of_memory = false;
+  uint64_t large_item_bytes_max = UINT64_MAX;  // The share of the current memory limit for one response or revision.
+  // Returns how much of such a bound previous values and responses may use now.
+  uint64_t ScaleToFreeMemory(uint64_t bytes_max) const {
+    return std::min(bytes_max, large_item_bytes_max) / (is_short_of_memory ? 4 : 1);
+  }
   // [cluster] initial_auth has not been applied yet, so no client is served. See service/initial_auth.h.
   bool awaits_auth = config.policy.start.root_secret.has_value();
 

@@ -216,6 +216,10 @@ void Service::StartProposal(const Verb& verb, Answer&& answer) {
   if (verb.leaderless == KW_DETAIL_UNHEALTHY_CLUSTER && IsWithoutQuorum()) {
     return answer.Fail(Failure(verb.leaderless));
   }
+  if (verb.kind == KW_REQ_TXN) {
+    const std::string refusal = admission.ExplainOversizedResponse(answer.As<kw_txn_request>().txn);
+    if (!refusal.empty()) return answer.Fail({KW_RESOURCE_EXHAUSTED, KW_DETAIL_NONE}, refusal);
+  }
   parts_.self->host->CheckProposal(&answer);
   if (!answer) return;
   Chosen chosen;

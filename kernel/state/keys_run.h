@@ -25,10 +25,11 @@ class KeysRun {
 
   // `command` is a kTxn, kLeaseRevoke or kLeaseExpire. It, the reply and `state` outlive this, and no other change of
   // the state happens meanwhile. What watches want of previous versions they read themselves: nobody else waits for it.
-  KeysRun(State* state, const Proposal& command, Reply* maybe_reply) : state_(state), lease_(command.lease) {
+  KeysRun(State* state, const Proposal& command, Reply* maybe_reply, uint64_t reply_bytes_max = UINT64_MAX)
+      : state_(state), lease_(command.lease) {
     state->is_changing = true;
     if (command.kind == ProposalKind::kTxn) {
-      txn_.emplace(state->mvcc.get(), command.txn, maybe_reply);
+      txn_.emplace(state->mvcc.get(), command.txn, maybe_reply, reply_bytes_max);
       awaits_quotas_ = !state->quotas.by_prefix().empty() && state->members.IsActive(kFeaturePrefixQuotas);
     } else {
       lease_value_ = state->LeaseValue(lease_);
@@ -54,6 +55,7 @@ class KeysRun {
   std::vector<mvcc::LateRange> TakeLate() {
     return txn_.has_value() ? txn_->TakeLate() : std::vector<mvcc::LateRange>();
   }
+  bool is_reply_abandoned() const { return txn_.has_value() && txn_->is_reply_abandoned(); }
   Outcome outcome() const {
     if (txn_.has_value()) return txn_->outcome();
     return revoke_->found() ? Outcome{} : Failure(KW_DETAIL_LEASE_NOT_FOUND);

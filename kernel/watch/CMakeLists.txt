@@ -5,5 +5,5 @@ target_include_directories(keyway_watch PUBLIC ${CMAKE_SOURCE_DIR})
 target_link_libraries(keyway_watch PUBLIC keyway_options keyway_base keyway_mvcc
   absl::btree absl::flat_hash_map absl::flat_hash_set absl::hash absl::inlined_vector absl::strings)
 keyway_test(NAME watch_test LONG watch_hub_model_test.cc
-  SOURCES interval_index_test.cc slices_test.cc watch_hub_model_test.cc watch_hub_test.cc
+  SOURCES interval_index_test.cc previous_values_test.cc slices_test.cc watch_hub_model_test.cc watch_hub_test.cc
   LIBS keyway_watch)

@@ -140,7 +140,9 @@ std::shared_ptr<KeyFilter> WatchHub::MakeFilter(int64_t revision) const {
   absl::flat_hash_set<const Group*> groups;
   for (const auto& [next_revision, id] : registry_.lagging()) {
     if (next_revision > revision) break;
-    const Group* const group = registry_.Find(id)->group;
+    const Watch* const watch = registry_.Find(id);
+    const Group* const group = watch->group;
+    if (group->single && !watch->may_take()) continue;  // Its value could displace those of watches that can go on.
     if (next_revision >= slot_.read.from && groups.insert(group).second) filter->Add(*group);
   }
   return filter;
@@ -206,12 +208,13 @@ void WatchHub::OnPrevRecords(std::vector<SharedBytes> records) {
   for (size_t i = 0; i < records.size(); ++i) {
     slice.items[slot_.reading[i]].asked = false;
     slice.SetPrev(slot_.reading[i], std::move(records[i]));
+    slice.prev_bytes += MeasurePrev(slice.changes[slot_.reading[i]].prev);
   }
   slice.asked -= records.size();
   const size_t last = slot_.reading[records.size() - 1];
   slot_.next = last + 1;
   // Some revision must be complete, or else nobody would get further.
-  if (slice.asked > 0 && slice.main(last) == slot_.first_revision) {
+  if (slice.asked > 0 && slice.main(last) == slot_.first_revision && slice.prev_bytes <= prev_bytes_max_) {
     slot_.state = Slot::State::kPrevWanted;
     return;
   }

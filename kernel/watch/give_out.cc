@@ -74,7 +74,8 @@ bool WatchHub::Serve(size_t* work) {
     if (!(run_.is_new ? GiveToSynced(work) : GiveToLagging(work))) return false;
     run_.stage = Stage::kMissing;
   }
-  if (!run_.is_new && !matcher_.AskForMissing(work)) return false;
+  const bool is_narrow = slot_.is_narrow && matcher_.slice().prev_bytes == 0;
+  if (!run_.is_new && !matcher_.AskForMissing(is_narrow, work)) return false;
   EndSlice();
   matcher_.Sweep(work);
   return true;
@@ -145,6 +146,12 @@ bool WatchHub::GiveToLagging(size_t* work) {
       if (list == nullptr || *work == 0) return false;
       stop = Emit(watch, *list, reached, work);
       waits = stop != 0 && watch->may_take();  // For a previous record.
+      if (waits && stop == list->stop_revision && list->last_prev_bytes > prev_bytes_max_) {
+        *work -= std::min(*work, kWorkToCancel);
+        Cancel(watch, Failure(KW_DETAIL_COMPACTED), stop + 1);
+        if (on_prev_too_large) on_prev_too_large(stop);
+        continue;
+      }
       list->is_waited_for = list->is_waited_for || waits;
     }
     run_.cursor = place;
@@ -220,7 +227,9 @@ void WatchHub::EndSlice() {
   }
   const bool history_is_next = slot_.had_recent && HistoryIsWanted();
   const bool is_free = slot_.state == State::kIdle && !history_is_next;
-  if (slice.asked > 0 && (run_.has_slot || is_free)) {
+  const bool is_full = slice.prev_bytes > prev_bytes_max_;
+  if (slice.prev_bytes != 0) slot_.is_narrow = is_full;
+  if (slice.asked > 0 && !is_full && (run_.has_slot || is_free)) {
     if (!run_.has_slot) slot_.had_recent = true;
     slot_.slice = std::move(slice);
     slot_.state = State::kPrevWanted;

@@ -30,6 +30,11 @@ void KeyFilter::Seal() {
   ranges_ = std::move(merged);
 }
 
+void KeyFilter::RemoveKey(std::string_view key) {
+  const auto [first, last] = std::equal_range(keys_.begin(), keys_.end(), key);
+  keys_.erase(first, last);
+}
+
 bool KeyFilter::HasKey(std::string_view key) const {
   return std::binary_search(keys_.begin(), keys_.end(), key);
 }

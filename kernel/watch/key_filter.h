@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // KeyFilter is a copy of the keys that a set of watches covers. A revision that is too large for memory is read through
-// it on a lane. One thread fills and seals it; afterwards any thread may read it.
+// it on a lane. One thread at a time may use it.
 #pragma once
 
 #include <cstdint>
@@ -18,6 +18,9 @@ class KeyFilter {
   void Add(const Group& group);
   // Sorts the keys and merges the ranges. The functions below require it.
   void Seal();
+
+  // Leaves out a single key, whose watches then wait for another read.
+  void RemoveKey(std::string_view key);
 
   [[nodiscard]] bool HasKey(std::string_view key) const;  // Among the single keys.
   [[nodiscard]] bool HasRangeWith(std::string_view key) const { return FindRange(key) != nullptr; }

@@ -269,6 +269,7 @@ EventList* SliceMatcher::ListFor(const Group& group, uint32_t flags, size_t* wor
     if (list.count == 0 || list.events[list.count - 1]->mod_revision != slice_.main(index)) {
       list.whole_count = list.count;
       list.whole_cost = list.cost;
+      list.last_prev_bytes = 0;
     }
     if (with_prev) ResolvePrev(index);
     if (with_prev && slice_.items[index].prev_state == SliceItem::Prev::kMissing) {
@@ -281,12 +282,13 @@ EventList* SliceMatcher::ListFor(const Group& group, uint32_t flags, size_t* wor
     const kw_event* event = EventOf(index, with_prev);
     list.events[list.count++] = event;
     list.cost += EventCost(*event);
+    if (with_prev) list.last_prev_bytes += MeasurePrev(slice_.changes[index].prev);
   }
   list.is_built = true;
   return &list;
 }
 
-bool SliceMatcher::AskForMissing(size_t* work) {
+bool SliceMatcher::AskForMissing(bool is_narrow, size_t* work) {
   for (; missing_list_ < lists_.size() * kWays; ++missing_list_) {
     EventList* list = lists_[missing_list_ / kWays][missing_list_ % kWays];
     if (list == nullptr || !list->is_waited_for) continue;
@@ -295,6 +297,7 @@ bool SliceMatcher::AskForMissing(size_t* work) {
       if (*work == 0) return false;
       --*work;
       const uint32_t index = matched[list->next];
+      if (is_narrow && slice_.main(index) != list->stop_revision) break;
       SliceItem& item = slice_.items[index];
       if (item.asked || !Passes(index, missing_list_ % kWays)) continue;
       ResolvePrev(index);
@@ -302,6 +305,7 @@ bool SliceMatcher::AskForMissing(size_t* work) {
       item.asked = true;
       ++slice_.asked;
     }
+    if (is_narrow) break;
   }
   return true;
 }
@@ -324,6 +328,7 @@ Slice SliceTrash::TakeEmpty() {
   Slice slice = std::exchange(empty_, {});
   slice.from = slice.reached = 0;
   slice.asked = 0;
+  slice.prev_bytes = 0;
   slice.is_new = slice.is_history = slice.is_whole = false;
   return slice;
 }

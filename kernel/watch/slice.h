@@ -52,6 +52,7 @@ struct Slice {
   std::vector<mvcc::Change> changes;
   std::vector<SliceItem> items;  // Of the first changes, as far as they were ever matched.
   size_t asked = 0;              // Of the items.
+  uint64_t prev_bytes = 0;       // The memory of the previous records that were read from the engine.
 
   int64_t main(size_t index) const { return changes[index].revision.main; }
   // Without a value, or a tombstone: there is none.
@@ -71,7 +72,13 @@ struct EventList {
   // Without the last revision:
   size_t whole_count = 0;
   uint64_t whole_cost = 0;
+  uint64_t last_prev_bytes = 0;  // The memory of the last revision's previous records, up to the first missing one.
 };
+
+// Returns the memory that a previous record takes.
+inline uint64_t MeasurePrev(const SharedBytes& record) {
+  return record.has_value() ? record.size() + SharedBytes::kOverheadBytes : 0;
+}
 
 uint64_t EventCost(const kw_event& event);
 
@@ -101,7 +108,8 @@ class SliceMatcher {
   // For a group that matches; null: there is more to do.
   EventList* ListFor(const Group& group, uint32_t flags, size_t* work);
   // Marks the items whose previous record somebody waits for as asked. False: there is more to do.
-  bool AskForMissing(size_t* work);
+  // If `is_narrow`, it marks only those of one list and one revision.
+  bool AskForMissing(bool is_narrow, size_t* work);
   // Gives the slice back. What matched is forgotten,
   Slice Finish();
   // and the registry is told so by this, or by the next Match(). False: there is more to do.

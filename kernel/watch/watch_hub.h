@@ -16,6 +16,9 @@
 // No call takes long, whatever a revision changed and however many watches there are: what is left is done by
 // the next Step(). While is_behind(), changes come faster than they are given out, and apply should wait.
 //
+// A slice holds a bounded amount of previous records. One that is full serves the watches that it can, and is dropped.
+// The next one reads for a single list and revision, so that it either serves that list or shows that it cannot fit.
+//
 // Inside, one slice is on its way at a time: changes that are new, for the synced watches, or old ones for those
 // that lag. It goes through stages, each of which can stop anywhere. watch_hub.cc has the requests, give_out.cc
 // the slice on its way, catch_up.cc what lags and what it reads.
@@ -95,6 +98,8 @@ class WatchHub {
   std::function<void(uint64_t id, const kw_watch& watch, Outcome outcome)> on_open;
   std::function<void(uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome)>
       on_end;
+  // Told of a watch that is canceled as compacted, because the previous records of `revision` do not fit. May be empty.
+  std::function<void(int64_t revision)> on_prev_too_large;
   // Receives each batch of events, and returns the credit to take from the watch beyond their cost. May be empty.
   std::function<int64_t(uint64_t id, kw_admission_delivery* delivery)> on_events;
 
@@ -142,6 +147,8 @@ class WatchHub {
   size_t OnHistoryTooLarge(int64_t revision, std::string_view key);
   // Previous records to read for prev_kv, some at a time; empty if there is nothing to read now.
   std::vector<mvcc::Revision> NextPrevReads();
+  // Bounds the memory for previous records, which may exceed it by one read.
+  void set_prev_bytes_max(uint64_t bytes) { prev_bytes_max_ = bytes; }
   // One record for each of NextPrevReads(), in its order (without a value: compacted). May be fewer,
   // at least one, to bound the bytes: the rest is asked for again.
   void OnPrevRecords(std::vector<SharedBytes> records);
@@ -180,6 +187,7 @@ class WatchHub {
     Slice slice;                    // Else.
     size_t next = 0;                // The first item whose previous record may still have to be read.
     int64_t first_revision = 0;     // Of the first one that was read for; 0: none yet.
+    bool is_narrow = false;         // The last slice was full, so the next one reads for one list and revision.
     std::vector<uint32_t> reading;  // kPrev: the items whose previous records are under way.
     // The history and recent changes take the slot by turns: neither may keep the other from reading.
     bool had_recent = false;                        // The last to take it was a slice of recent changes.
@@ -244,6 +252,7 @@ class WatchHub {
   Outcome lost_;                    // or, if this is a failure, for changes that the engine has lost,
   bool has_lost_previous_ = false;  // and then also for previous records.
   uint64_t picks_ = 0, events_ = 0;
+  uint64_t prev_bytes_max_ = UINT64_MAX;
   std::set<uint32_t> spared_connections_;
   WatchRegistry::Order::value_type swept_;  // The last one picked in turn.
 };

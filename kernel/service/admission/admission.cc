@@ -2,8 +2,10 @@
 #include "kernel/service/admission/admission.h"
 
 #include <algorithm>
+#include <span>
 
 #include "kernel/base/limits.h"
+#include "kernel/mvcc/txn_run.h"
 #include "kernel/mvcc/txn_visits.h"
 #include "kernel/service/admission/touches.h"
 
@@ -58,6 +60,21 @@ bool Admission::MayCompareTooMuch(const kw_txn& txn, const kw_request* maybe_req
     if (bytes > kComparedBytesMax) return true;
   }
   return false;
+}
+
+// Only applying a transaction decides its compares, and its deletes may overlap. Those cases are left to mvcc::TxnRun.
+std::string Admission::ExplainOversizedResponse(const kw_txn& txn) const {
+  if (txn.cmp_count != 0) return {};
+  const uint64_t bytes_max = parts_.self->ScaleToFreeMemory(parts_.self->config.steps.write_reply_bytes_max);
+  for (const kw_op& op : std::span(txn.then_ops, txn.then_count)) {
+    if (op.kind != KW_OP_DELETE) continue;
+    const uint64_t bytes = mvcc::MeasureDeletedValues(*parts_.state->mvcc, op);
+    if (bytes <= bytes_max) continue;
+    return "nothing was deleted: the previous values need " + std::to_string((bytes >> 20) + 1) +
+           " MiB of memory, and a response may have " + std::to_string(bytes_max >> 20) +
+           " MiB. Delete without prev_kv or in smaller ranges, or give the member more memory.";
+  }
+  return {};
 }
 
 Outcome Admission::CheckGrant(int64_t ttl_s) const {

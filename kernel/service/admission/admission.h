@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <string>
 
 #include "kernel/base/outcome.h"
 #include "kernel/raft/raft.h"
@@ -39,6 +40,8 @@ class Admission {
   // Of a checked transaction that writes: whether it compares or sorts the values of several ranges, and that may be gigabytes.
   // That tells how many keys there are: so it is false if the caller of `maybe_request` may not ask, who is refused later on.
   bool MayCompareTooMuch(const kw_txn& txn, const kw_request* maybe_request) const;
+  // Returns the message for a transaction whose response is certain to be too large, or an empty text.
+  std::string ExplainOversizedResponse(const kw_txn& txn) const;
   Outcome CheckGrant(int64_t ttl_s) const;
   // Whether the store has as much as it may. Asked by the member that has the client, as in etcd: the leader does not
   // ask again, since the alarm keeps out all that takes space.

@@ -10,6 +10,13 @@
 #include "kernel/service/read/read_records.h"
 
 namespace keyway::core {
+namespace {
+
+size_t GetEventsBytesMax(const Self& self) {
+  return std::min<uint64_t>(self.config.memory.revision_events_bytes_max, self.large_item_bytes_max);
+}
+
+}  // namespace
 
 void Watches::Begin() {
   hub_.emplace(&source_, parts_.state->mvcc->revision());
@@ -19,6 +26,7 @@ void Watches::Begin() {
   hub_->on_end = [this](uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome) {
     parts_.self->host->OnWatchEnded(id, caller, key, end, outcome);
   };
+  hub_->on_prev_too_large = [this](int64_t revision) { ++oversized_revisions_[revision]; };
   hub_->on_events = [self = parts_.self](uint64_t id, kw_admission_delivery* delivery) {
     delivery->now_ns = self->now_ns;
     return self->host->OnWatchEvents(id, *delivery) ? kPausedWatchCredit : 0;
@@ -75,6 +83,7 @@ bool Watches::Step() {
     left -= std::min(left, 1 + parts_.state->users.work().Take());
     if (left == 0) return true;
   }
+  hub_->set_prev_bytes_max(GetPrevBytesMax());
   const bool has_more = hub_->Step(parts_.self->config.steps.watch_changes_per_slice);
   if (older_.has_value()) {
     CheckOlder();
@@ -118,7 +127,7 @@ void Watches::ReadOlder(const watch::HistoryRead& read) {
   if (parts_.damage->is_incomplete() || may_hide_gap) return hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
   const size_t revisions_max = std::min(read.revisions_max, parts_.self->config.steps.history_revisions_per_read);
   // Most watches need little of a large revision, so an unfiltered read gives up early.
-  const size_t events_bytes_max = parts_.self->config.memory.revision_events_bytes_max / 4;
+  const size_t events_bytes_max = GetEventsBytesMax(*parts_.self) / 4;
   StartRead({read.from, read.to, read.bytes_max, revisions_max, events_bytes_max}, nullptr);
 }
 
@@ -149,24 +158,38 @@ void Watches::StartRead(Span span, std::shared_ptr<watch::KeyFilter> maybe_filte
 // The revision is read again, with only the keys that are watched. If those are still too many, watches must end.
 void Watches::OnLargeRevision(int64_t from, const History& found) {
   const int64_t revision = found.last_read.main;
-  const size_t bytes_max = parts_.self->config.memory.revision_events_bytes_max;
+  const size_t bytes_max = GetEventsBytesMax(*parts_.self);
   if (maybe_filter_ == nullptr) {
     const std::shared_ptr<watch::KeyFilter> filter = hub_->MakeFilter(revision);
-    const auto use_of = [filter](std::string_view key) {
+    // Each watch of a single key fits by itself, so such watches take turns instead of being canceled.
+    const auto use_of = [filter, bytes_left = bytes_max / 4 + 1](std::string_view key, size_t bytes) mutable {
       if (filter->HasRangeWith(key)) return KeyUse::kKeepAndCount;
-      return filter->HasKey(key) ? KeyUse::kKeep : KeyUse::kSkip;
+      if (!filter->HasKey(key)) return KeyUse::kSkip;
+      if (bytes_left == 0) {
+        filter->RemoveKey(key);
+        return KeyUse::kSkip;
+      }
+      bytes_left -= std::min(bytes_left, bytes);
+      return KeyUse::kKeep;
     };
     return StartRead({from, revision + 1, SIZE_MAX, 1, bytes_max, use_of}, filter);
   }
   is_reading_ = false;
   maybe_filter_ = nullptr;
   const size_t canceled = hub_->OnHistoryTooLarge(revision, *found.excess_key);
-  if (canceled == 0) return;
+  if (canceled != 0) LogOversizedRevision(revision, canceled, bytes_max);
+}
+
+void Watches::LogOversizedRevision(int64_t revision, size_t watches_canceled, uint64_t bytes_max) const {
   Log(parts_.self->logger, KW_LOG_WARN, "watch_revision_too_large",
       {{"revision", revision},
-       {"watches_canceled", canceled},
+       {"watches_canceled", watches_canceled},
        {"events_bytes_max", bytes_max},
-       {"hint", "the clients must list their keys again; delete fewer keys in one request, or add memory"}});
+       {"hint", "the clients must list their keys again; change fewer keys in one request, or add memory"}});
+}
+
+uint64_t Watches::GetPrevBytesMax() const {
+  return parts_.self->ScaleToFreeMemory(parts_.self->config.memory.revision_events_bytes_max);
 }
 
 // A revision may be a million changes.
@@ -214,6 +237,10 @@ void Watches::Publish() {
 }
 
 void Watches::Flush() {
+  for (; !oversized_revisions_.empty(); oversized_revisions_.erase(oversized_revisions_.begin())) {
+    const auto [revision, watches_canceled] = *oversized_revisions_.begin();
+    LogOversizedRevision(revision, watches_canceled, GetPrevBytesMax());
+  }
   const Identity& identity = parts_.self->identity;
   hub_->Flush(identity.cluster_id, identity.member_id, parts_.raft == nullptr ? 0 : parts_.raft->term());
 }

@@ -3,6 +3,7 @@
 // Watches: the hub (kernel/watch) with what it stands on: changes in memory, and the engine for those that are older.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <optional>
 #include <vector>
@@ -62,6 +63,8 @@ class Watches {
   void ReadOlder(const watch::HistoryRead& read);
   void StartRead(Span span, std::shared_ptr<watch::KeyFilter> maybe_filter);
   void OnLargeRevision(int64_t from, const History& found);
+  void LogOversizedRevision(int64_t revision, size_t watches_canceled, uint64_t bytes_max) const;
+  uint64_t GetPrevBytesMax() const;
   void CheckOlder();
   // Cancels the watches that wait for the current read, because the store lacks a record of `revision`.
   void CancelForGap(int64_t revision);
@@ -76,6 +79,7 @@ class Watches {
   std::optional<History> older_;  // It has come back, and counts as under way until all of it is checked:
   size_t checked_ = 0;            // so many changes are.
   std::shared_ptr<const watch::KeyFilter> maybe_filter_;  // Of the read that is under way.
+  std::map<int64_t, size_t> oversized_revisions_;  // The watches that each has canceled since the last Flush().
 };
 
 }  // namespace keyway::core

@@ -186,9 +186,10 @@ Applier::Progress Applier::ApplyProposal() {
 
 Applier::Progress Applier::ApplyKeys() {
   const bool is_txn = at_->proposal.kind == ProposalKind::kTxn;
+  const uint64_t reply_bytes_max = parts_.self->ScaleToFreeMemory(parts_.self->config.steps.write_reply_bytes_max);
   if (!at_->run.has_value()) {
     if (is_txn && at_->answer) at_->reply = at_->answer.NewReply();
-    at_->run.emplace(parts_.state, at_->proposal, at_->reply.get());
+    at_->run.emplace(parts_.state, at_->proposal, at_->reply.get(), reply_bytes_max);
   }
   const Progress progress = at_->run->Step(keys_left_);
   if (progress == Progress::kBlocked) ReadMissing();
@@ -196,10 +197,16 @@ Applier::Progress Applier::ApplyKeys() {
   if (progress == Progress::kMore && at_->answer) at_->answer.WaitAgain();
   if (progress != Progress::kDone) return progress;
   CountKeys();
+  if (at_->run->is_reply_abandoned() && at_->answer) {
+    at_->answer.Fail({KW_RESOURCE_EXHAUSTED, KW_DETAIL_NONE},
+                     "the transaction was applied, and the store is at revision " +
+                         std::to_string(parts_.state->mvcc->revision()) + ", but the response exceeds " +
+                         std::to_string(reply_bytes_max >> 20) +
+                         " MiB. Read previous values at the revision before, and request fewer in one transaction.");
+  }
   if (std::vector<mvcc::LateRange> late = at_->run->TakeLate(); !late.empty() && at_->answer) {
     parts_.reads->AddLate(std::make_shared<LateTask>(std::move(at_->answer), std::move(at_->reply),
-                                                     parts_.state->mvcc.get(), std::move(late),
-                                                     parts_.self->config.steps.write_reply_bytes_max));
+                                                     parts_.state->mvcc.get(), std::move(late), reply_bytes_max));
     return progress;
   }
   if (at_->run->outcome().detail == KW_DETAIL_QUOTA_EXCEEDED) {

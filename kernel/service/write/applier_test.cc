@@ -82,6 +82,38 @@ TEST_F(ApplierTest, ReadsThePreviousValuesOfManyProposalsAtOnce) {
   }
 }
 
+TEST(Applier, AResponseAboveItsBoundIsRefusedInAdvanceIfThatIsCertain) {
+  CoreConfig config;
+  config.steps.write_reply_bytes_max = 15'000;
+  ServingMember member({1}, 1, config);
+  member.Lead();
+  for (const char* key : {"a", "b", "c", "d"}) {
+    const std::string value(6000, 'v');
+    AskedPut put(key, value);
+    member.service.Submit(put.get());
+    member.Run();
+  }
+  const kw_cmp always{.key = ToSlice("absent"), .target = KW_CMP_VERSION, .relation = KW_CMP_EQUAL};
+  const auto remove = [&](std::string_view end, size_t compares) {
+    const kw_op op{.kind = KW_OP_DELETE, .flags = KW_DELETE_PREV_KV, .key = ToSlice("a"), .end = ToSlice(end)};
+    Asked<kw_txn_request> asked(KW_REQ_TXN);
+    asked.request.txn = {.cmps = &always, .then_ops = &op, .cmp_count = compares, .then_count = 1};
+    member.service.Submit(asked.get());
+    member.Run();
+    EXPECT_EQ(asked.outcome.code, KW_RESOURCE_EXHAUSTED);
+    return asked.text;
+  };
+
+  EXPECT_TRUE(remove("d", 0).starts_with("nothing was deleted"));
+  member.self.is_short_of_memory = true;
+  EXPECT_TRUE(remove("c", 0).starts_with("nothing was deleted"));
+  EXPECT_EQ(member.state.mvcc->key_count(), 4U);
+
+  member.self.is_short_of_memory = false;
+  EXPECT_TRUE(remove("d", 1).starts_with("the transaction was applied, and the store is at revision 6"));
+  EXPECT_EQ(member.state.mvcc->key_count(), 1U);
+}
+
 TEST_F(ApplierTest, GoesOnInTheNextTurn) {
   for (int i = 0; i < 5; ++i) Put("k" + std::to_string(i));
   Asked<kw_txn_request> remove(KW_REQ_TXN);

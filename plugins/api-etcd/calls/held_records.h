@@ -21,6 +21,7 @@ class HeldRecords {
     server_.kernel->hold_record(server_.host, record);
     Count(record.len);
   }
+  [[nodiscard]] bool Contains(kw_slice record) const { return holders_.contains(record.ptr); }
   void Release(kw_slice record) {
     const auto found = holders_.find(record.ptr);
     if (--found->second != 0) return;

@@ -38,6 +38,11 @@ bool IsFlat(size_t bytes, const kw_event* const* events, size_t count, bool has_
   return bytes <= kFlatResponseBytesMax && !HasLargeRecord(events, count, has_prev);
 }
 
+// A revision may be larger than the whole buffer, and then has to wait until clients have read the previous such one.
+bool MustAwaitOthers(const Budget& budget, uint64_t batch_bytes) {
+  return batch_bytes > budget.total() / 2 && budget.used() >= budget.total();
+}
+
 }  // namespace
 
 WatchStream::WatchStream(Stream* stream)
@@ -309,7 +314,7 @@ void WatchStream::CatchUp() {
     const bool has_room = (catching_up_bytes_ == 0 || bytes <= kCatchUpBytes) && account.MayHoldEvents(bytes);
     // Who reads goes on whatever the others hold, a revision at a time.
     watch->is_poor = !has_room && catching_up_bytes_ == 0 && account.answers().HasRoomForOne();
-    if (!has_room && !watch->is_poor) {
+    if (MustAwaitOthers(io_->server().bytes, watch->missed_bytes) || (!has_room && !watch->is_poor)) {
       io_->MakeRoom();
       break;
     }
@@ -382,6 +387,12 @@ void WatchStream::OnBatch(Watch* watch, const kw_delivery& delivery, const kw_wa
     const bool has_room = stream_->body().pending_bytes() < unread_bytes_max &&
                           (stream_->session()->account().MayHoldEvents(batch.credit_bytes) || watch->is_poor);
     if (!has_room) return FallBehind(watch, batch);
+    // Records that are held for another watch already take no more memory.
+    const kw_event& last = *batch.events[batch.event_count - 1];
+    if (MustAwaitOthers(io_->server().bytes, batch.credit_bytes) &&
+        !io_->held_records().Contains(watch->has_prev() && last.prev.len != 0 ? last.prev : last.record)) {
+      return FallBehind(watch, batch);
+    }
   }
   last_revision_ = std::max(last_revision_, batch.revision);
   if (batch.kind == KW_WATCH_EVENTS) return SendEvents(watch, delivery, batch);

@@ -259,13 +259,22 @@ void GatewayCall::OnLocalPart(std::string_view part, size_t bytes_left) {
 }
 
 // A unary response leaves in parts. The message of a stream is collected, because clients parse each HTTP chunk or WebSocket
-// frame alone.
+// frame alone. Only a message that would take too much memory leaves in parts, which a WebSocket does not allow.
 void GatewayCall::AddPart(std::string json) {
   const bool is_done = maybe_transcoder_->is_done();
   if (signature_.streams_responses) {
-    if (answer_.empty()) answer_ = "{\"result\":";
+    if (!std::exchange(is_within_message_, !is_done)) answer_ = "{\"result\":";
     answer_ += std::exchange(json, {});
-    if (is_done) json.swap(answer_.append("}\n"));
+    if (is_done) answer_ += "}\n";
+    const Options& options = connection_->io()->server().options;
+    const size_t bytes_max = __atomic_load_n(&options.memory.max_response_bytes, __ATOMIC_RELAXED) / 4;
+    is_message_split_ |= answer_.size() > std::max(bytes_max, 2 * options.receive_bytes_max());
+    if (is_message_split_ && is_websocket_) {
+      return Fail({KW_RESOURCE_EXHAUSTED,
+                   "the message is too large for a WebSocket. Watch with the option fragment, or raise max_response_bytes."});
+    }
+    if (is_done || is_message_split_) json.swap(answer_);
+    if (is_done) is_message_split_ = false;
   }
   const size_t buffered_bytes = maybe_transcoder_->buffered_bytes() + answer_.size();
   connection_->account().answers().Replace(std::exchange(transcoder_bytes_, buffered_bytes), buffered_bytes);

@@ -105,6 +105,8 @@ class GatewayCall final : public LocalCallOwner, public TranslationOwner {
   // Set from the first part of a long response until its JSON is complete.
   std::shared_ptr<JsonTranscoder> maybe_transcoder_;
   size_t transcoder_bytes_ = 0;  // Its buffer and its collected output, as the account knows it.
+  bool is_within_message_ = false;  // The JSON of a stream's message has begun.
+  bool is_message_split_ = false;   // A part of it has been sent.
   bool has_answer_begun_ = false;
   bool is_file_ = false;
   bool is_websocket_ = false;
