@@ -134,11 +134,13 @@ void Kernel::SendPeerAnswer(uint64_t member, std::string_view body) {
 void Kernel::SetLiveOptions(const LiveOptions& options) { service_->parts_.self->SetLiveOptions(options); }
 
 void Kernel::SetMemoryShort(bool is_short) {
-  service_->parts_.self->is_short_of_memory = is_short;
+  service_->parts_.self->memory.is_short = is_short;
   if (!is_partial()) state_->mvcc->SetMemoryShort(is_short);
 }
 
-void Kernel::LimitLargeItems(uint64_t bytes_max) { service_->parts_.self->large_item_bytes_max = bytes_max; }
+void Kernel::LimitLargeItems(uint64_t bytes_max) {
+  service_->parts_.self->memory.large_item_bytes_max = bytes_max;
+}
 
 void Kernel::Post(std::function<void()> work) {
   service_->parts_.inbox->Push(new Command([self = self_, work = std::move(work)] {

@@ -66,7 +66,7 @@ class Kernel : public KernelView {
   void SetLiveOptions(const LiveOptions& options);
   // Call it on each tick. While memory is short, the caches shrink step by step, and the plugins are notified.
   void SetMemoryShort(bool is_short);
-  // Lowers the bounds on one response and on the events of one revision, which follow from the memory limit at the start.
+  // Lowers the bounds on one response and on one revision's events, which were derived at the start.
   void LimitLargeItems(uint64_t bytes_max);
   // Runs `work` on the core thread, unless the member has stopped by then. Any thread may call it.
   void Post(std::function<void()> work);

@@ -51,7 +51,7 @@ void PublishedState::Update() {
   Store(&state_.member_id, identity.member_id);
   parts_.self->PublishRevision(parts_.state->mvcc->revision());
   if (parts_.self->failed()) Store<uint64_t>(&state_.safe_to_stop, 1);
-  Store<uint64_t>(&state_.short_of_memory, parts_.self->is_short_of_memory ? 1 : 0);
+  Store<uint64_t>(&state_.short_of_memory, parts_.self->memory.is_short ? 1 : 0);
   if (parts_.raft == nullptr) return;
   const Upkeep& upkeep = parts_.state->upkeep;
   const bool is_corrupt =

@@ -37,7 +37,8 @@ class HistoryCollector {
     const mvcc::SealedRecord sealed = mvcc::OpenSealed(stored);
     // A damaged record is kept, so that the caller reports it.
     const std::string_view key = sealed.is_intact ? mvcc::RecordKey(sealed.record) : std::string_view();
-    const KeyUse use = !sealed.is_intact ? KeyUse::kKeep : span_.filter ? span_.filter(key, stored.size()) : KeyUse::kKeepAndCount;
+    KeyUse use = KeyUse::kKeep;
+    if (sealed.is_intact) use = span_.filter ? span_.filter(key, stored.size()) : KeyUse::kKeepAndCount;
     if (use == KeyUse::kSkip) return true;
     if (use == KeyUse::kKeepAndCount) {
       events_bytes_ += kEventMemoryBytes + key.size();

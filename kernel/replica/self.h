@@ -53,12 +53,14 @@ class Self {
   uint32_t bootstrapped_with = 0;
   // This member is new, and may lack data that was written before it started. It serves no local reads meanwhile.
   bool awaits_data = false;
-  // The host sets these two. They differ between members, so they may decide a response, but never a change.
-  bool is_short_of_memory = false;
-  uint64_t large_item_bytes_max = UINT64_MAX;  // The share of the current memory limit for one response or revision.
+  // The host sets this. It differs between members, so it may decide a response, but never a change.
+  struct {
+    bool is_short = false;
+    uint64_t large_item_bytes_max = UINT64_MAX;  // The share of the current limit for one response or revision.
+  } memory;
   // Returns how much of such a bound previous values and responses may use now.
   uint64_t ScaleToFreeMemory(uint64_t bytes_max) const {
-    return std::min(bytes_max, large_item_bytes_max) / (is_short_of_memory ? 4 : 1);
+    return std::min(bytes_max, memory.large_item_bytes_max) / (memory.is_short ? 4 : 1);
   }
   // [cluster] initial_auth has not been applied yet, so no client is served. See service/initial_auth.h.
   bool awaits_auth = config.policy.start.root_secret.has_value();

@@ -214,7 +214,7 @@ void WatchHub::OnPrevRecords(std::vector<SharedBytes> records) {
   const size_t last = slot_.reading[records.size() - 1];
   slot_.next = last + 1;
   // Some revision must be complete, or else nobody would get further.
-  if (slice.asked > 0 && slice.main(last) == slot_.first_revision && slice.prev_bytes <= prev_bytes_max_) {
+  if (slice.asked > 0 && slice.main(last) == slot_.first_revision && slice.prev_bytes <= slot_.prev_bytes_max) {
     slot_.state = Slot::State::kPrevWanted;
     return;
   }

@@ -146,10 +146,10 @@ bool WatchHub::GiveToLagging(size_t* work) {
       if (list == nullptr || *work == 0) return false;
       stop = Emit(watch, *list, reached, work);
       waits = stop != 0 && watch->may_take();  // For a previous record.
-      if (waits && stop == list->stop_revision && list->last_prev_bytes > prev_bytes_max_) {
+      if (waits && stop == list->stop_revision && list->last_prev_bytes > slot_.prev_bytes_max) {
         *work -= std::min(*work, kWorkToCancel);
         Cancel(watch, Failure(KW_DETAIL_COMPACTED), stop + 1);
-        if (on_prev_too_large) on_prev_too_large(stop);
+        ++slot_.oversized_revisions[stop];
         continue;
       }
       list->is_waited_for = list->is_waited_for || waits;
@@ -227,7 +227,7 @@ void WatchHub::EndSlice() {
   }
   const bool history_is_next = slot_.had_recent && HistoryIsWanted();
   const bool is_free = slot_.state == State::kIdle && !history_is_next;
-  const bool is_full = slice.prev_bytes > prev_bytes_max_;
+  const bool is_full = slice.prev_bytes > slot_.prev_bytes_max;
   if (slice.prev_bytes != 0) slot_.is_narrow = is_full;
   if (slice.asked > 0 && !is_full && (run_.has_slot || is_free)) {
     if (!run_.has_slot) slot_.had_recent = true;

@@ -62,7 +62,8 @@ class PreviousValuesTest : public testing::TestWithParam<bool> {
     for (const ReceivedBatch& batch : std::exchange(receiver_.batches, {})) {
       if (batch.kind == KW_WATCH_CANCELED) compacted_at_[batch.watch] = batch.compact_revision;
       events_[batch.watch] += batch.events.size();
-      values_[batch.watch] += std::ranges::count_if(batch.events, [](const auto& one) { return one.prev.has_value(); });
+      values_[batch.watch] +=
+          std::ranges::count_if(batch.events, [](const auto& one) { return one.prev.has_value(); });
     }
   }
 
@@ -75,8 +76,6 @@ class PreviousValuesTest : public testing::TestWithParam<bool> {
 };
 
 TEST_P(PreviousValuesTest, OnlyAWatchThatCannotFitAloneIsCanceled) {
-  std::vector<int64_t> reported;
-  hub_.on_prev_too_large = [&reported](int64_t revision) { reported.push_back(revision); };
   Open(1, "a", "b");
   Open(2, "b", "c");
   Open(3, "a", "z");
@@ -87,7 +86,7 @@ TEST_P(PreviousValuesTest, OnlyAWatchThatCannotFitAloneIsCanceled) {
   Settle();
 
   EXPECT_EQ(compacted_at_, (std::map<uint64_t, int64_t>{{3, kFirstDelete + 1}, {4, kFirstDelete + 1}}));
-  EXPECT_EQ(reported, std::vector<int64_t>(2, kFirstDelete));
+  EXPECT_EQ(hub_.TakeOversizedRevisions(), (std::map<int64_t, size_t>{{kFirstDelete, 2}}));
   EXPECT_EQ(values_[1], kKeysPerPrefix);
   EXPECT_EQ(values_[2], kKeysPerPrefix);
   EXPECT_EQ(events_[3] + events_[4], 0U);

@@ -26,10 +26,12 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
@@ -98,8 +100,6 @@ class WatchHub {
   std::function<void(uint64_t id, const kw_watch& watch, Outcome outcome)> on_open;
   std::function<void(uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome)>
       on_end;
-  // Told of a watch that is canceled as compacted, because the previous records of `revision` do not fit. May be empty.
-  std::function<void(int64_t revision)> on_prev_too_large;
   // Receives each batch of events, and returns the credit to take from the watch beyond their cost. May be empty.
   std::function<int64_t(uint64_t id, kw_admission_delivery* delivery)> on_events;
 
@@ -148,7 +148,9 @@ class WatchHub {
   // Previous records to read for prev_kv, some at a time; empty if there is nothing to read now.
   std::vector<mvcc::Revision> NextPrevReads();
   // Bounds the memory for previous records, which may exceed it by one read.
-  void set_prev_bytes_max(uint64_t bytes) { prev_bytes_max_ = bytes; }
+  void set_prev_bytes_max(uint64_t bytes) { slot_.prev_bytes_max = bytes; }
+  // Returns the revisions whose previous records did not fit since the last call, with the watches that each has canceled.
+  std::map<int64_t, size_t> TakeOversizedRevisions() { return std::exchange(slot_.oversized_revisions, {}); }
   // One record for each of NextPrevReads(), in its order (without a value: compacted). May be fewer,
   // at least one, to bound the bytes: the rest is asked for again.
   void OnPrevRecords(std::vector<SharedBytes> records);
@@ -193,6 +195,8 @@ class WatchHub {
     bool had_recent = false;                        // The last to take it was a slice of recent changes.
     WatchRegistry::Order::value_type next_in_line;  // Else: a watch of those that waited, where it was then.
     bool was_served = false;  // The last slice for those that lag came out of it: those in memory are next.
+    uint64_t prev_bytes_max = UINT64_MAX;
+    std::map<int64_t, size_t> oversized_revisions;
   };
   // Synced watches that were left behind, by a snapshot, are made lagging one by one.
   struct Fall {
@@ -252,7 +256,6 @@ class WatchHub {
   Outcome lost_;                    // or, if this is a failure, for changes that the engine has lost,
   bool has_lost_previous_ = false;  // and then also for previous records.
   uint64_t picks_ = 0, events_ = 0;
-  uint64_t prev_bytes_max_ = UINT64_MAX;
   std::set<uint32_t> spared_connections_;
   WatchRegistry::Order::value_type swept_;  // The last one picked in turn.
 };

@@ -13,7 +13,7 @@ namespace keyway::core {
 namespace {
 
 size_t GetEventsBytesMax(const Self& self) {
-  return std::min<uint64_t>(self.config.memory.revision_events_bytes_max, self.large_item_bytes_max);
+  return std::min<uint64_t>(self.config.memory.revision_events_bytes_max, self.memory.large_item_bytes_max);
 }
 
 }  // namespace
@@ -26,7 +26,6 @@ void Watches::Begin() {
   hub_->on_end = [this](uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome) {
     parts_.self->host->OnWatchEnded(id, caller, key, end, outcome);
   };
-  hub_->on_prev_too_large = [this](int64_t revision) { ++oversized_revisions_[revision]; };
   hub_->on_events = [self = parts_.self](uint64_t id, kw_admission_delivery* delivery) {
     delivery->now_ns = self->now_ns;
     return self->host->OnWatchEvents(id, *delivery) ? kPausedWatchCredit : 0;
@@ -237,8 +236,7 @@ void Watches::Publish() {
 }
 
 void Watches::Flush() {
-  for (; !oversized_revisions_.empty(); oversized_revisions_.erase(oversized_revisions_.begin())) {
-    const auto [revision, watches_canceled] = *oversized_revisions_.begin();
+  for (const auto& [revision, watches_canceled] : hub_->TakeOversizedRevisions()) {
     LogOversizedRevision(revision, watches_canceled, GetPrevBytesMax());
   }
   const Identity& identity = parts_.self->identity;

@@ -3,7 +3,6 @@
 // Watches: the hub (kernel/watch) with what it stands on: changes in memory, and the engine for those that are older.
 #pragma once
 
-#include <map>
 #include <memory>
 #include <optional>
 #include <vector>
@@ -79,7 +78,6 @@ class Watches {
   std::optional<History> older_;  // It has come back, and counts as under way until all of it is checked:
   size_t checked_ = 0;            // so many changes are.
   std::shared_ptr<const watch::KeyFilter> maybe_filter_;  // Of the read that is under way.
-  std::map<int64_t, size_t> oversized_revisions_;  // The watches that each has canceled since the last Flush().
 };
 
 }  // namespace keyway::core

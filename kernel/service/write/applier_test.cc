@@ -105,11 +105,11 @@ TEST(Applier, AResponseAboveItsBoundIsRefusedInAdvanceIfThatIsCertain) {
   };
 
   EXPECT_TRUE(remove("d", 0).starts_with("nothing was deleted"));
-  member.self.is_short_of_memory = true;
+  member.self.memory.is_short = true;
   EXPECT_TRUE(remove("c", 0).starts_with("nothing was deleted"));
   EXPECT_EQ(member.state.mvcc->key_count(), 4U);
 
-  member.self.is_short_of_memory = false;
+  member.self.memory.is_short = false;
   EXPECT_TRUE(remove("d", 1).starts_with("the transaction was applied, and the store is at revision 6"));
   EXPECT_EQ(member.state.mvcc->key_count(), 1U);
 }

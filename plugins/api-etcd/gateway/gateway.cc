@@ -271,7 +271,8 @@ void GatewayCall::AddPart(std::string json) {
     is_message_split_ |= answer_.size() > std::max(bytes_max, 2 * options.receive_bytes_max());
     if (is_message_split_ && is_websocket_) {
       return Fail({KW_RESOURCE_EXHAUSTED,
-                   "the message is too large for a WebSocket. Watch with the option fragment, or raise max_response_bytes."});
+                   "the message is too large for a WebSocket. Watch with the option fragment, or "
+                   "raise max_response_bytes."});
     }
     if (is_done || is_message_split_) json.swap(answer_);
     if (is_done) is_message_split_ = false;
