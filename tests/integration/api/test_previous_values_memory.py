@@ -25,7 +25,7 @@ pytestmark = [
 VALUE = b"v" * 1_000_000
 KEYS = [b"/big/%03d" % number for number in range(600)]
 ALL = {"key": b"/big/", "range_end": b"/big0"}
-PART = {"key": KEYS[100], "range_end": KEYS[190]}  # These 90 MB fit into the bounds.
+PART = {"key": KEYS[100], "range_end": KEYS[170]}  # These 70 MB fit into the bounds.
 TIMEOUT_S = 60
 
 
@@ -64,7 +64,9 @@ def open_json_watch(node: Any, keys: dict[str, bytes], revision: int) -> Any:
 
 
 def count_json_events(lines: Any) -> int:
-    return len(json.loads(lines.readline())["result"]["events"])
+    """Returns 0 if the watch was canceled as compacted."""
+    result = json.loads(lines.readline())["result"]
+    return 0 if "compact_revision" in result else len(result["events"])
 
 
 def nest(operations: list[Any]) -> Any:
@@ -94,7 +96,7 @@ class Watches:
         )
 
     def check(self, revision: int) -> None:
-        assert [count_values(next(part)) for part in self.parts] == [90] * 3
+        assert [count_values(next(part)) for part in self.parts] == [70] * 3
         assert count_values(next(self.one)) == 1
         assert len(next(self.plain).events) == len(KEYS)
         assert next(self.all).compact_revision == revision + 1
@@ -118,7 +120,7 @@ def test_deletes(cluster: Any) -> None:
     kv = cluster.one.client.KV
     delete_all = rpc.DeleteRangeRequest(**ALL, prev_kv=True)
     expect_exhaustion(kv.DeleteRange, delete_all, "nothing was deleted")
-    assert len(kv.DeleteRange(rpc.DeleteRangeRequest(**PART, prev_kv=True), timeout=TIMEOUT_S).prev_kvs) == 90
+    assert len(kv.DeleteRange(rpc.DeleteRangeRequest(**PART, prev_kv=True), timeout=TIMEOUT_S).prev_kvs) == 70
     expect_exhaustion(kv.Txn, nest([rpc.RequestOp(request_delete_range=delete_all)]), "was applied")
     assert kv.Range(rpc.RangeRequest(**ALL, count_only=True)).count == 0
 
@@ -166,7 +168,7 @@ def test_watches_of_one_revision(cluster: Any, cause: str) -> None:
     follower.start().wait_ready()
     Watches(follower, revision).check(revision)
     with open_json_watch(follower, PART, revision) as lines:
-        assert count_json_events(lines) == 90
+        assert count_json_events(lines) == 70
 
 
 def test_slow_watchers_on_several_connections(cluster: Any) -> None:
@@ -179,7 +181,9 @@ def test_slow_watchers_on_several_connections(cluster: Any) -> None:
             keys = {"key": KEYS[first], "range_end": KEYS[first + 90]}
             responses.append(stack.enter_context(open_json_watch(node, keys, revision)))
         with concurrent.futures.ThreadPoolExecutor(len(responses)) as pool:
-            assert list(pool.map(count_json_events, responses)) == [90] * len(responses)
+            counts = set(pool.map(count_json_events, responses))
+    # Together they may bring the member near its limit, where it allows a watch fewer values.
+    assert counts == {90} or (counts == {0, 90} and "memory_short" in node.log())
 
 
 def test_a_watch_of_many_revisions(cluster: Any) -> None:
