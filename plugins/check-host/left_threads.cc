@@ -100,7 +100,8 @@ std::string LeftThreads::Find(const void* code) const {
   if (--instances[library] != 0) return "";  // Its threads look the same.
   if (library == nullptr || library == LibraryOf(reinterpret_cast<const void*>(&OnProbeSignal))) return "";
   void* address;
-  backtrace(&address, 1);  // The first one loads a library.
+  // The first call loads libgcc_s. A system with glibc alone lacks it, and no thread could report its stack there.
+  if (backtrace(&address, 1) == 0) return "";
   struct sigaction action = {};
   action.sa_sigaction = &OnProbeSignal;
   action.sa_flags = SA_SIGINFO | SA_RESTART;
