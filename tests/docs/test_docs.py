@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages for people: what they name exists, and their configuration examples are valid."""
 
+import json
 import re
 import shutil
 import subprocess
@@ -113,3 +114,13 @@ def test_examples_are_valid():
         command = [str(paths.KEYWAYD), "--config", str(example), "--check-config"]
         done = subprocess.run(command, capture_output=True, text=True, timeout=120, cwd=example.parent)
         assert done.returncode == 0, f"{example.name}: {done.stdout + done.stderr}"
+
+
+def test_plugin_list_has_the_labels_of_the_stability_page():
+    rows = re.findall(r"(?m)^\|[^|]+\| (Stable|Beta)[^|]*\|(.*)\|$", (paths.ROOT / "docs/stability.md").read_text())
+    labels = {plugin: label.lower() for label, cell in rows for plugin in re.findall(r"`([\w-]+)`", cell)}
+    assert set(labels) == {path.parent.name for path in tracked("plugins/*/plugin.cc")}
+
+    listed = json.loads(subprocess.check_output([paths.KEYWAYCTL, "plugin", "list", "-w", "json"]))
+
+    assert listed and [one["id"] for one in listed if one["stability"] != labels[one["id"]]] == []
