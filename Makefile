@@ -79,11 +79,11 @@ package: ## build Debian packages and a container image into build/package
 	$(call install,$(PACKAGES_PACKAGE))
 	@packaging/build.sh build build/package
 
-archive: build ## build the portable archive into build/package; needs Debian 12 on x86-64, and micromamba
+archive: build ## build the small and the complete archive into build/package; needs Debian 12 on x86-64, and micromamba
 	$(call install,python3 binutils)
 	@packaging/portable/build.sh
 
-test-archive: packages $(VENV)/.ready archive ## as root, test the portable archive in a root that has only glibc 2.28
+test-archive: packages $(VENV)/.ready archive ## as root, test both archives in roots that have only glibc 2.28, and a toolchain
 	@$(PYTEST) archive $(ARGS)
 
 image-arm64: ## cross-build the arm64 image into build/package, and test it under qemu

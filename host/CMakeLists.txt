@@ -20,6 +20,7 @@ keyway_host_library(keyway_plugin_host LIGHT FOLDER plugins
           identity_mapping.cc login_session.cc option_faults.cc plugin_set.cc plugin_stack.cc refusal_log.cc
   LIBS keyway_config keyway_loader keyway_sdk)
 target_compile_definitions(keyway_plugin_host PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
+target_link_libraries(keyway_plugin_host PRIVATE keyway_layout)
 keyway_host_library(keyway_system LIGHT FOLDER system
   SOURCES file_lines.cc log_outputs.cc real_clock.cc service_manager.cc stderr_logger.cc
   LIBS keyway_base keyway_text absl::cord absl::status)

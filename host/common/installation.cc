@@ -17,8 +17,8 @@
 namespace keyway {
 
 std::string FindInstallationRoot() {
-  // The directory above an unpacked archive may be /tmp, where any user could put a configuration.
-  if (layout::IsPortableExecutable()) return "/usr/local";
+  // The directory above the small archive may be /tmp, where any user could put a configuration.
+  if (layout::IsStandaloneExecutable()) return "/usr/local";
   std::error_code ignored;
   const std::string root =
       std::filesystem::read_symlink("/proc/self/exe", ignored).parent_path().parent_path();

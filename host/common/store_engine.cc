@@ -14,6 +14,7 @@
 #include "host/plugins/plugin_stack.h"
 #include "host/system/real_clock.h"
 #include "kernel/base/bytes.h"
+#include "layout/programs.h"
 
 namespace keyway {
 
@@ -72,7 +73,9 @@ absl::Status FillSection(PluginLoader* loader, const std::string& name, std::vec
   section->label = section->raw.label = name;
   section->plugin = name.find('/') == std::string::npos ? name : std::filesystem::absolute(name).string();
   const absl::StatusOr<const kw_descriptor*> plugin = loader->Load(section->plugin);
-  if (!plugin.ok()) return plugin.status();
+  if (!plugin.ok()) {
+    return {plugin.status().code(), absl::StrCat(plugin.status().message(), layout::AdviseOnMissingPlugin(name))};
+  }
   if (kw_has_id((*plugin)->provides, KW_KV_STORE) == 0) {
     return absl::InvalidArgumentError(name + " does not provide " KW_KV_STORE);
   }

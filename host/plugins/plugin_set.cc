@@ -21,6 +21,7 @@
 #include "kernel/plugin/manifest.h"
 #include "host/plugins/option_faults.h"
 #include "keyway/error.hpp"
+#include "layout/programs.h"
 
 namespace keyway {
 namespace {
@@ -133,7 +134,7 @@ void PluginSet::Load(std::vector<ConfigError>* errors, const PluginSet* maybe_ru
     instance.section = &section;
     absl::StatusOr<const kw_descriptor*> descriptor = loader_.Load(section.plugin);
     if (!descriptor.ok()) {
-      fail(std::string(descriptor.status().message()));
+      fail(absl::StrCat(descriptor.status().message(), layout::AdviseOnMissingPlugin(section.plugin)));
       continue;
     }
     instance.descriptor = *descriptor;

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Copies the pages, examples and services of the source tree into the portable archive."""
+"""Copies the pages, examples and services of the source tree into the portable archives."""
 
 import os
 import re
 import shutil
 from pathlib import Path
 
-# Each path of the source tree, with its path in the archive. The other examples need plugins that the archive lacks.
+# Each path of the source tree, with its path in the small archive. The other examples need plugins that it lacks.
 PLACES = {
     "README.md": "README.md",
     "CHANGELOG.md": "CHANGELOG.md",
@@ -20,6 +20,12 @@ PLACES = {
     "packaging/helm/keyway/monitoring": "monitoring",
     "packaging/debian/keyway.service": "systemd/keyway.service",
     "packaging/debian/keyway-migrate.service": "systemd/keyway-migrate.service",
+}
+COMPLETE_PLACES = {name: place for name, place in PLACES.items() if place != "README-archive.md"} | {
+    "packaging/portable/complete-readme.md": "README-archive.md",
+    "packaging/examples/single-node-rocksdb.toml": "examples/single-node-rocksdb.toml",
+    "packaging/examples/three-nodes-grpc": "examples/three-nodes-grpc",
+    "packaging/examples/mixed-engines": "examples/mixed-engines",
 }
 PREFACE = "> Start with [the archive's guide](README-archive.md). The `make` commands below need the source tree.\n\n"
 RELATIVE_LINK = re.compile(r"\[(?P<text>[^\[\]]+)\]\((?P<path>[\w./-]+)(?P<anchor>#[^)]*)?\)")
@@ -38,9 +44,9 @@ def rewrite_links(page: Path, copies: dict[Path, Path]) -> str:
     return RELATIVE_LINK.sub(rewrite, page.read_text())
 
 
-def copy_all(source: Path, top: Path) -> None:
+def copy_all(source: Path, top: Path, places: dict[str, str]) -> None:
     copies: dict[Path, Path] = {}
-    for name, place in PLACES.items():
+    for name, place in places.items():
         origin = (source / name).resolve()
         # Running an example leaves data and private keys in its subfolders.
         found = origin.rglob("*") if name == "docs" else filter(Path.is_file, origin.glob("*"))

@@ -8,10 +8,14 @@ import pathlib
 import shutil
 import sys
 import tempfile
+import tomllib
 
 import configuration
+import elf
 import formats
+import image
 import lock
+import ports
 import sbom
 import sources
 import tree
@@ -24,6 +28,8 @@ def refuse_missing_tools(spec):
     is_there = {"binutils": shutil.which("strip")}
     if "tar.zst" in spec.dist.formats:
         is_there["zstd"] = shutil.which("zstd")
+    if "deb" in spec.dist.formats:
+        is_there["dpkg"] = shutil.which("dpkg-deb")
     if spec.checks.conformance != "off":
         is_there["keyway-dev"] = (tree.PREFIX / "bin/keyway-plugin-test").exists()
     if missing := [package for package in is_there if not is_there[package]]:
@@ -37,7 +43,9 @@ def build(spec, output, is_locked):
     name = f"{spec.dist.name}-{spec.dist.version}"
     output.mkdir(parents=True, exist_ok=True)
     refuse_strangers(spec, output / name)
-    with tempfile.TemporaryDirectory(dir=output) as folder, tempfile.TemporaryDirectory() as builds:
+    # Cargo obeys the configuration files of all directories above a project, and any user can put one into /tmp.
+    parent = sources.find_cache("builds") if any(plugin.git or plugin.url for plugin in spec.plugins) else None
+    with tempfile.TemporaryDirectory(dir=output) as folder, tempfile.TemporaryDirectory(dir=parent) as builds:
         root = pathlib.Path(folder) / name
         root.mkdir()
         kept = spec.file.parent / "dist.lock"
@@ -52,13 +60,15 @@ def build(spec, output, is_locked):
             "abi": abi,
             "glibc": tree.check_glibc(root, spec.dist.glibc),
         }
-        listed = sbom.write(root, about, plugins, libraries, time)
+        listed = sbom.write(root, about, plugins, libraries, spec.crates, time)
         text = lock.write(root, about, plugins, listed)
         if is_locked:
             lock.compare(kept, text)
         verify(spec, root, about, plugins)
+        report_glibc(root, about, plugins)
         made = pack(spec, root, output, about, {item["package"] for item in listed} - {""}, time)
         kept.write_text(text)
+        report_ports(spec)
     return made
 
 
@@ -77,8 +87,33 @@ def verify(spec, root, about, plugins):
         skipped.append("a start of the programs, because [checks] smoke is false")
     if untested := [plugin["id"] for plugin in plugins if plugin["verdict"] == "checked"]:
         skipped.append(f"the conformance of {', '.join(untested)}")
-    for heading, lines in (("Verified", passed), ("Not verified", skipped)):
-        print("\n  ".join([f"{heading}:", *lines]), file=sys.stderr)
+    for name, found in spec.crates.items():
+        if found and name not in spec.origins:
+            skipped.append(f"all crates of {name} and their licenses: give its sources with path instead of file")
+    report("Verified", passed)
+    report("Not verified", skipped)
+
+
+def report(heading, lines):
+    print("\n  ".join([f"{heading}:", *lines]), file=sys.stderr)
+
+
+def report_glibc(root, about, plugins):
+    programs = list(root.glob("bin/*"))
+    libraries, _ = elf.needed_libraries(programs)
+    groups = {".".join(map(str, max(map(elf.glibc_of, [*programs, *libraries.values()])))): ["the programs"]}
+    for plugin in plugins:
+        if "glibc" in plugin:  # Otherwise it is a part of the programs.
+            groups.setdefault(plugin["glibc"], []).append(plugin["id"])
+    lines = [f"glibc {version}: {', '.join(names)}" for version, names in groups.items()]
+    report(f"Needs glibc {about['glibc']} or newer", lines)
+
+
+def report_ports(spec):
+    text, config = configuration.read(spec.path(spec.dist.config))
+    report("Listens on", ports.describe(spec, config))
+    if "oci" in spec.dist.formats:
+        report("The image listens on", ports.describe_opened(spec, config, tomllib.loads(image.listen_everywhere(text))))
 
 
 def refuse_strangers(spec, target):
@@ -96,8 +131,8 @@ def pack(spec, root, output, about, packages, time):
         target = output / (root.name if form == "dir" else f"{root.name}.{form}")
         if form == "tar.zst":
             formats.tar_zst(root, target, time)
-        elif form == "tar.gz":
-            target = target.with_name(f"{root.name}-linux-amd64.tar.gz")
+        elif form in ("tar.gz", "complete.tar.gz"):
+            target = target.with_name(f"{root.name}-linux-amd64{'-complete' if spec.is_complete else ''}.tar.gz")
             formats.tar_gz(spec, root, target, time)
         elif form == "deb":
             formats.deb(spec, root, target, about["glibc"], time)

@@ -236,13 +236,18 @@ def describe_unchecked(
     return lines
 
 
+def read_default(field: Table) -> Any:
+    """Returns the default of an option in a plugin's schema: a list, a string, or None."""
+    if not (default := field["default"]):
+        return None
+    return tomllib.loads(f"value = {default}")["value"] if field["type"] == "strings" else default.strip('"')
+
+
 def read_with_listen_defaults(spec: Spec, file: pathlib.Path) -> Table:
     """Returns the configuration with the addresses on which its plugins listen by default."""
     config = read(file)[1]
     for section in list_sections(config):
         for field in spec.schemas.get(section.plugin, []):
-            if field["key"] in ("listen", "probe_listen") and (default := field["default"]):
-                is_list = field["type"] == "strings"
-                value = tomllib.loads(f"value = {default}")["value"] if is_list else default.strip('"')
-                section.options.setdefault(field["key"], value)
+            if field["key"] in ("listen", "probe_listen") and field["default"]:
+                section.options.setdefault(field["key"], read_default(field))
     return config

@@ -10,6 +10,7 @@ import tarfile
 import tempfile
 
 import archive_files
+import complete
 import configuration
 import elf
 import image
@@ -60,16 +61,19 @@ def write_tar(root, stream, time):
 
 
 def tar_gz(spec, root, target, time):
-    """Packs the portable executable in the layout of etcd's releases."""
+    """Packs the complete archive, or the portable executable in the layout of etcd's releases."""
     source = spec.file.parent / spec.dist.source
     with tempfile.TemporaryDirectory() as folder:
         top = pathlib.Path(folder, target.name.removesuffix(".tar.gz"))
-        # The programs are copies, because scripts extract single files, which fails for a link.
-        shutil.copytree(root / "bin", top)
-        shutil.copytree(root / "share/keyway/licenses", top / "licenses")
-        shutil.copy(root / "share/keyway/sbom.spdx.json", top)
-        shutil.copy(root / "etc/keyway/keyway.toml", top)
-        archive_files.copy_all(source, top)
+        if spec.is_complete:
+            complete.lay_out(source, root, top)
+        else:
+            # The programs are copies, because scripts extract single files, which fails for a link.
+            shutil.copytree(root / "bin", top)
+            shutil.copytree(root / "share/keyway/licenses", top / "licenses")
+            shutil.copy(root / "share/keyway/sbom.spdx.json", top)
+            shutil.copy(root / "etc/keyway/keyway.toml", top)
+            archive_files.copy_all(source, top, archive_files.PLACES)
         with gzip.GzipFile(target, "wb", compresslevel=6, mtime=time) as out:
             write_tar(top, out, time)
 

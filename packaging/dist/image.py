@@ -20,6 +20,7 @@ import subprocess
 import tarfile
 import tomllib
 
+from elf import glibc_of
 from spec import Refused
 
 # For `docker run --user`. Without it Keyway runs as root, as etcd does in its image: the certificates and the
@@ -34,20 +35,25 @@ ETCD_PROGRAMS = {"etcd": "keyway-etcd", "etcdctl": "keywayctl", "etcdutl": "keyw
 ENTRY_POINT = "usr/bin/keyway-entrypoint"
 DEFAULT_CONFIG_COPY = "usr/share/keyway/image-default.toml"
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"  # Of the package ca-certificates.
+RHEL_AUTHORITIES = "/etc/pki/tls/certs/ca-bundle.crt"
 OCI = "application/vnd.oci.image"
 LOOPBACK = re.compile(r"^(\w+://|)(localhost|127(\.\d+){3}|\[::1\])(?=[:/]|$)")
 
 
 def add_system(root, libraries):
     """What a program finds on every other system: glibc, whom the web trusts, and who its users are."""
+    libraries = list(libraries)
+    for libc in [path for path in libraries if path.name == "libc.so.6"]:
+        if glibc_of(libc) < (2, 34):  # It loads these libraries to resolve names.
+            libraries += filter(os.path.exists, (libc.with_name(f"libnss_{name}.so.2") for name in ("files", "dns")))
     for library in libraries:
         copy = root / str(library)[1:]
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(library, copy)
         copy.chmod(0o755)
-    if os.path.exists(AUTHORITIES):
+    if bundle := next(filter(os.path.exists, (AUTHORITIES, RHEL_AUTHORITIES)), None):
         (root / AUTHORITIES[1:]).parent.mkdir(parents=True)
-        shutil.copyfile(AUTHORITIES, root / AUTHORITIES[1:])
+        shutil.copyfile(bundle, root / AUTHORITIES[1:])
     # Debian's OpenSSL looks for the default CAs under this directory.
     (root / "usr/lib/ssl").mkdir(parents=True)
     (root / "usr/lib/ssl/cert.pem").symlink_to("../../.." + AUTHORITIES)

@@ -12,6 +12,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import urllib.parse
 
 import lock
 import sources
@@ -32,6 +33,8 @@ SAME_NAMES = {name.lower(): name for name in ["Apache-2.0", "MIT", "BSL-1.0", "A
 
 def ask_dpkg(*words):
     """Its answer for what it knows; it fails if anything else was asked for, too."""
+    if not shutil.which("dpkg-query"):
+        return []
     return subprocess.run(["dpkg-query", *words], capture_output=True, text=True).stdout.splitlines()
 
 
@@ -79,13 +82,34 @@ def copyrights(packages):
         yield package, version, file.read_text() if file.exists() else ""
 
 
-def write(root, about, plugins, libraries, time):
+def describe_crate(crate, licences):
+    """Copies the crate's licence texts into the folder `licences`, and returns its further SPDX fields."""
+    for file in crate.license_files:
+        tree.copy(file, licences / "crates" / f"{crate.name}-{crate.version}" / file.name)
+    purl = {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl",
+            "referenceLocator": f"pkg:cargo/{crate.name}@{urllib.parse.quote(crate.version)}"}  # fmt: skip
+    return {"externalRefs": [purl]} if crate.is_from_registry else {}
+
+
+def copy_common_licences(text, licences):
+    """Copies the texts that a copyright file names. Only Debian and the complete archive have them."""
+    commons = re.findall(r"/(common-licenses/[\w.+-]*\w)", text)
+    if re.search(r"Lesser\s+General\s+Public\s+License,\s+version\s+2\.1", text):  # libxcrypt names no file.
+        commons.append("common-licenses/LGPL-2.1")
+    for common in commons:
+        for folder in (tree.PREFIX / "share/keyway/licenses", pathlib.Path("/usr/share")):
+            if (folder / common).exists():
+                tree.copy(folder / common, licences / common)
+                break
+
+
+def write(root, about, plugins, libraries, crates, time):
     """Adds the licences and the document to the folder; returns what the lock says of the libraries."""
     known = packages_of(libraries)
     licences = root / "share/keyway/licenses"
     licences.mkdir(parents=True)
     shutil.copyfile(tree.PREFIX / "share/keyway/licenses/keyway", licences / "keyway")
-    extracted, packages, listed = {}, [], []
+    extracted, packages, listed, links = {}, [], [], []
 
     def add(name, version, licence, supplier, **more):
         identifier = f"SPDXRef-{len(packages)}-" + re.sub("[^A-Za-z0-9.-]", "-", name)
@@ -108,18 +132,14 @@ def write(root, about, plugins, libraries, time):
     whole = add(about["name"], about["version"], "NOASSERTION", "NOASSERTION")
     add("keyway", about["keyway"], "Apache-2.0", "Organization: The Keyway authors")
     for plugin in plugins:
-        add("plugin-" + plugin["id"], plugin["version"], plugin["license"] or "NOASSERTION", "NOASSERTION",
-            **sources.describe_for_spdx(plugin))  # fmt: skip
+        owner = add("plugin-" + plugin["id"], plugin["version"], plugin["license"] or "NOASSERTION", "NOASSERTION",
+                    **sources.describe_for_spdx(plugin))  # fmt: skip
+        for crate in crates.get(plugin["id"], []):
+            more = describe_crate(crate, licences)
+            links.append((owner, add(crate.name, crate.version, crate.license or "NOASSERTION", "NOASSERTION", **more)))
     for package, version, text in copyrights(set(known.values())):
         (licences / package).write_text(text)
-        # Texts that every Debian has, and no other system.
-        commons = re.findall(r"/(common-licenses/[\w.+-]*\w)", text)
-        if re.search(r"Lesser\s+General\s+Public\s+License,\s+version\s+2\.1", text):  # libxcrypt names no file.
-            commons.append("common-licenses/LGPL-2.1")
-        for common in commons:
-            if os.path.exists(f"/usr/share/{common}"):
-                (licences / "common-licenses").mkdir(exist_ok=True)
-                shutil.copyfile(f"/usr/share/{common}", licences / common)
+        copy_common_licences(text, licences)
         purl = {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl",
                 "referenceLocator": f"pkg:deb/debian/{package}@{version}"}  # fmt: skip
         licence = licence_of(package, text, extracted) if text else "NOASSERTION"
@@ -145,7 +165,9 @@ def write(root, about, plugins, libraries, time):
         "relationships": [{"spdxElementId": "SPDXRef-DOCUMENT", "relationshipType": "DESCRIBES",
                            "relatedSpdxElement": whole}]
         + [{"spdxElementId": whole, "relationshipType": "CONTAINS", "relatedSpdxElement": package["SPDXID"]}
-           for package in packages[1:]],
+           for package in packages[1:]]
+        + [{"spdxElementId": owner, "relationshipType": "STATIC_LINK", "relatedSpdxElement": crate}
+           for owner, crate in links],
     }  # fmt: skip
     (root / "share/keyway/sbom.spdx.json").write_text(
         json.dumps(document, indent=1, ensure_ascii=False) + "\n"

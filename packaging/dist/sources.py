@@ -16,6 +16,7 @@ import urllib.request
 import zipfile
 from typing import Any
 
+import crates
 import lock
 import tree
 from elf import run
@@ -43,6 +44,7 @@ def build_all(spec: Spec, folder: pathlib.Path, locked: dict[str, Any] | None) -
         print(f"Building the plugin {plugin.id} from {origin['source']}", file=sys.stderr)
         plugin.file, plugin.sha256 = str(build(plugin, source, results)), ""
         spec.origins[plugin.id] = origin | {"compiler": read_compilers(plugin.file)}
+        spec.crates[plugin.id] = crates.list_crates(pathlib.Path(plugin.file), source / plugin.subdirectory)
 
 
 def check_keys(plugin: Plugin) -> bool:

@@ -51,8 +51,9 @@ class Checks:
 
 
 CHOICES = {"link": ["dynamic", "static", "portable"], "conformance": ["off", "quick", "full"]}
-FORMATS = ["dir", "tar.zst", "deb", "oci", "tar.gz"]
+FORMATS = ["dir", "tar.zst", "deb", "oci", "tar.gz", "complete.tar.gz"]
 PORTABLE_NAMES = ["etcd", "etcdctl", "etcdutl", "keywayd", "keywayctl", "keyway-etcd"]
+COMPLETE_PROGRAMS = ["keywayd", "keywayctl", "keyway-etcd", "keyway-plugin-test"]
 
 
 TYPE_NAMES = {str: "a string in quotes", int: "a whole number", bool: "true or false", list: "an array of strings"}
@@ -130,6 +131,8 @@ class Spec:
         self.plugins = [fill(Plugin, "[[plugin]]", table) for table in tables.get("plugin", [])]
         self.schemas = {}  # The options of each plugin, as `plugin inspect --load` lists them. tree.compose() fills it.
         self.origins = {}  # What the lock records of each plugin that sources.build_all() has built.
+        self.crates = {}  # The crates in each third-party plugin. sources.build_all() and tree.compose() fill it.
+        self.is_complete = self.dist.formats == ["complete.tar.gz"]
         for key in ("programs", "libraries"):  # They become the names of files in the distribution.
             if paths := [name for name in getattr(self.dist, key) if "/" in name]:
                 raise Refused(f"[dist] {key}: {paths[0]!r} is a path: write only the name of the file")
@@ -151,13 +154,15 @@ class Spec:
         ids = [plugin.id for plugin in self.plugins]
         if not ids or len(set(ids)) < len(ids):
             raise Refused("write one [[plugin]] section for each plugin: at least one, and no id twice")
-        if self.dist.link == "portable" or "tar.gz" in self.dist.formats:
+        if self.dist.link == "portable" or {"tar.gz", "complete.tar.gz"} & set(self.dist.formats):
             self.check_portable()
 
     def check_portable(self):
-        if self.dist.link != "portable" or self.dist.formats != ["tar.gz"] or not self.dist.sysroot:
+        if self.dist.link != "portable" or not (self.is_complete or self.dist.formats == ["tar.gz"]) or not self.dist.sysroot:
             raise Refused('[dist] link = "portable", formats = ["tar.gz"] and sysroot = "PATH" work only together')
-        if unknown := set(self.dist.programs) - set(PORTABLE_NAMES):
+        if self.is_complete and self.dist.programs != COMPLETE_PROGRAMS:
+            raise Refused(f"[dist] programs: the complete archive needs {COMPLETE_PROGRAMS}")
+        if not self.is_complete and (unknown := set(self.dist.programs) - set(PORTABLE_NAMES)):
             raise Refused(f"[dist] programs: {unknown.pop()} is not portable; choose from {', '.join(PORTABLE_NAMES)}")
         if self.dist.libraries or any(one.file or one.path or one.git or one.url for one in self.plugins):
             raise Refused('a portable executable cannot contain third-party plugins or libraries: use link = "static"')

@@ -16,7 +16,10 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import tomllib
 
+import complete
+import crates
 import lock
 import portable
 import static
@@ -37,6 +40,12 @@ PLACEHOLDERS = {
 }
 # The defaults of these options are ports that a real service of the build machine may use.
 TEST_OPTIONS = {"api-etcd": "listen=http://127.0.0.1:0", "traces-otlp": "collector=http://127.0.0.1:0"}
+
+
+def is_complete_archive(home):
+    """Whether the programs in `home` are portable, and contain the code of the bundled plugins."""
+    file = home / "share/keyway/dist.toml"
+    return file.exists() and tomllib.loads(file.read_text())["dist"].get("link") == "portable"
 
 
 def keywayctl(*words):
@@ -134,12 +143,48 @@ def check_glibc(root, wanted):
     return version
 
 
+def find_plugin_glibc(plugin, file, home):
+    """The oldest glibc for a plugin and the libraries that come with it."""
+    if not plugin.file and is_complete_archive(home):
+        file = home / "bin/keywayd"
+    libraries, _ = needed_libraries([file])
+    return ".".join(map(str, max(glibc_of(path) for path in [file, *libraries.values()])))
+
+
 def copy(source, target, executable=False, strip=False):
     target.parent.mkdir(parents=True, exist_ok=True)
     shutil.copyfile(source, target)  # Also of a link.
     target.chmod(0o755 if executable else 0o644)
     if strip:
         run("strip", "--strip-unneeded", target)
+
+
+def add_programs(spec, root, home, source, inner):
+    """Fills bin/. `inner` are the plugins to link in. Returns the static libraries in the programs, by name."""
+    archives, copies = {}, {}
+    if spec.dist.link == "portable":
+        sysroot = (spec.file.parent / spec.dist.sysroot).resolve()
+        if spec.is_complete:
+            archives = complete.link(source, home, inner, sysroot, root.parent)
+            for name in inner:
+                copy(root.parent / f"{name}.so", root / f"lib/keyway/plugins/{name}.so", executable=True)
+        else:
+            archives = portable.link(source, home, inner, sysroot, root.parent / "portable")
+    for program in spec.dist.programs:
+        original, target = home / "bin" / program, root / "bin" / program
+        if spec.dist.link == "portable":
+            original = root.parent / (program if program == complete.VALIDATOR else "portable")
+        elif source:
+            original = root.parent / program
+            archives |= static.link(source, home, program, inner if program == "keywayd" else [], original)
+        elif not original.exists():
+            raise Refused(f"[dist] programs: {original} does not exist")
+        if is_complete_archive(home) and original.resolve() in copies:  # One large file has all these names.
+            target.hardlink_to(copies[original.resolve()])
+        else:
+            copy(original, target, executable=True, strip=spec.dist.strip)
+            copies[original.resolve()] = target
+    return archives
 
 
 def compose(spec, root):
@@ -153,7 +198,7 @@ def compose(spec, root):
         source = (spec.file.parent / spec.dist.source).resolve()
         inner = [plugin.id for plugin in spec.plugins if not plugin.file]
         home = static.compile_parts(source, portable.PROGRAMS if is_portable else spec.dist.programs, inner)
-    plugins, originals, archives = [], [], {}
+    plugins, originals = [], []
     found = [(plugin, *find_plugin(spec, plugin, home)) for plugin in spec.plugins]
     engines = [one for one in found if "keyway.inner/1" not in one[2]["needs"]]
     for plugin, file, manifest in found:
@@ -167,22 +212,14 @@ def compose(spec, root):
             copy(file, copied, executable=True, strip=spec.dist.strip)
             drop_run_path(copied)
             originals.append(file)
-    if is_portable:
-        sysroot = (spec.file.parent / spec.dist.sysroot).resolve()
-        archives = portable.link(source, home, inner, sysroot, root.parent / "portable")
-    for program in spec.dist.programs:
-        original = home / "bin" / program
-        if is_portable:
-            original = root.parent / "portable"
-        elif source:
-            original = root.parent / program
-            archives |= static.link(source, home, program, inner if program == "keywayd" else [], original)
-        elif not original.exists():
-            raise Refused(f"[dist] programs: {original} does not exist")
-        copy(original, root / "bin" / program, executable=True, strip=spec.dist.strip)
+            plugins[-1]["glibc"] = find_plugin_glibc(plugin, file, home)
+        if plugin.file and plugin.id not in spec.crates:
+            spec.crates[plugin.id] = crates.list_crates(file, None)
+    archives = add_programs(spec, root, home, source, inner)
     # As the plugins were built: what they name beyond the system is found there, and not by the copies.
     implied = [LOADED_AT_RUN_TIME[plugin.id] for plugin in spec.plugins if plugin.id in LOADED_AT_RUN_TIME]
-    if is_portable:  # It loads the system's libcurl.
+    # A portable program loads the system's libcurl, which an image does not have.
+    if is_portable or (is_complete_archive(home) and "oci" not in spec.dist.formats):
         implied = []
     loaded = {name: find_loaded(name) for name in [*spec.dist.libraries, *implied]}
     libraries, _ = needed_libraries([*root.glob("bin/*"), *originals, *loaded.values()])

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Turns the release build in build/ into the portable archive and its checksum file, in build/package.
+# Turns the release build in build/ into the small and the complete archive and their checksum file, in build/package.
 set -euo pipefail
 umask 022
 cd "$(dirname "$0")/../.."
@@ -18,8 +18,10 @@ fi
 # shellcheck source=/dev/null
 source packaging/version.sh
 version=$(package_version "$(build/bin/keywayd --version)")
-sed "s/^version = .*/version = \"$version\"/" packaging/standard/archive.toml >"$work/dist.toml"
-rm -f build/package/{keyway-*-linux-amd64.tar.gz,SHA256SUMS}
-SOURCE_DATE_EPOCH=$(commit_time) build/bin/keywayctl dist build "$work/dist.toml" --output build/package
+rm -f build/package/{keyway-*-linux-amd64*.tar.gz,SHA256SUMS}
+for name in archive complete; do
+  sed "s/^version = .*/version = \"$version\"/" "packaging/standard/$name.toml" >"$work/dist.toml"
+  SOURCE_DATE_EPOCH=$(commit_time) build/bin/keywayctl dist build "$work/dist.toml" --output build/package
+done
 cd build/package
-sha256sum keyway-*-linux-amd64.tar.gz >SHA256SUMS
+sha256sum keyway-*-linux-amd64*.tar.gz >SHA256SUMS

@@ -71,6 +71,12 @@ const char* sigabbrev_np(int number) {
   return number > 0 && number <= SIGSYS ? kNames[number] : NULL;
 }
 
+// The only caller is the validator, which names the errors that it injects. Any other error gets its description.
+const char* strerrorname_np(int number) {
+  if (number == EIO) return "EIO";
+  return number == ENOSPC ? "ENOSPC" : strerror(number);
+}
+
 // Before glibc 2.34, macros gave these functions a prefix.
 extern __typeof__(res_search) __res_search;
 extern __typeof__(dn_expand) __dn_expand;
@@ -126,6 +132,7 @@ struct mallinfo2 mallinfo2(void) {
 // Converting the deadline to the wall clock would stall the thread whenever that clock is set back. Instead, this sets the
 // bit in which glibc 2.28 and 2.29 keep a condition variable's clock. They read it before they release the mutex.
 // The bit stays set, so the linker redirects pthread_cond_timedwait() to an undefined name: no other caller can appear unnoticed.
+// dist/portable.py makes an exception for RocksDB.
 extern __typeof__(pthread_cond_timedwait) __real_pthread_cond_timedwait;
 
 int pthread_cond_clockwait(pthread_cond_t* condition, pthread_mutex_t* mutex, clockid_t clock,

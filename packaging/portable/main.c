@@ -12,7 +12,11 @@ int kw_main_keyway_etcd(int argc, char** argv);
 void kw_register_keywayctl(void);
 void kw_register_keyway_etcd(void);
 
-const int kw_portable_executable = 1;  // See lib/layout/programs.h.
+// lib/layout/programs.h tests for these symbols.
+const int kw_portable_executable = 1;
+#ifdef KW_STANDALONE
+const int kw_standalone_executable = 1;
+#endif
 
 // A part of the file's name selects the program, so that a copy such as etcdctl-3.7 works too.
 int main(int argc, char** argv) {

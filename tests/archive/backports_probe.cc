@@ -36,6 +36,7 @@ int main() {
   const struct mallinfo2 heap = mallinfo2();
   std::cout << "heap " << ((heap.uordblks + heap.hblkhd) >> 20) << '\n';
   std::cout << "signals " << sigabbrev_np(SIGTERM) << ' ' << sigabbrev_np(SIGSYS) << '\n';
+  std::cout << "errors " << strerrorname_np(EIO) << ' ' << strerrorname_np(ENOSPC) << '\n';
   const auto first_random = arc4random();
   std::cout << "random " << (arc4random() != first_random) << '\n';
   const int fd = dup(STDOUT_FILENO);

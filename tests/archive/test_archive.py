@@ -139,6 +139,34 @@ def test_plugin_list_needs_no_plugin_folder(system):
     assert json.loads(system.run("keywayctl", "plugin", "list", "-w", "json")) == []
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "keywayctl dist build dist.toml",
+        "keywayctl plugin new storage mine",
+        "keywayctl plugin test mine.so",
+        "keywayd --config=/etc/storage-rocksdb.toml",
+        "keywayd --config=/etc/transport-grpc.toml",
+    ],
+)
+def test_a_missing_part_names_the_complete_archive(system, unpacked, command):
+    for plugin in ("storage-rocksdb", "transport-grpc"):
+        section = f'[{plugin.partition("-")[0]}]\nplugin = "{plugin}"\n'
+        system.write(f"etc/{plugin}.toml", (unpacked / "keyway.toml").read_text() + section)
+
+    assert "linux-amd64-complete.tar.gz" in system.run(*command.split(), succeeds=False)
+
+
+def test_no_script_or_template_is_taken_from_the_folder_above(unpacked, tmp_path):
+    (tmp_path / "archive").mkdir()
+    program = shutil.copy(unpacked / "keywayctl", tmp_path / "archive")
+    shutil.copytree(paths.ROOT / "sdk/templates", tmp_path / "share/keyway/templates")
+    shutil.copytree(paths.ROOT / "packaging/dist", tmp_path / "share/keyway/dist")
+    for words in ("dist build dist.toml", "plugin new storage mine"):
+        done = subprocess.run([program, *words.split()], cwd=tmp_path, capture_output=True, text=True)
+        assert done.returncode == 1 and "use the complete archive" in done.stderr
+
+
 def test_the_executable_is_hardened_and_exports_no_function(unpacked):
     listing = subprocess.check_output(["readelf", "-Wdl", "--dyn-syms", unpacked / "etcd"], text=True)
     assert "NOW PIE" in listing and "GNU_RELRO" in listing and re.search(r"GNU_STACK.* RW ", listing)
@@ -155,7 +183,15 @@ def test_the_backports_behave_like_glibc(system, tmp_path, monkeypatch):
     portable.link_with_sysroot(paths.ROOT, SYSROOT, [tmp_path / "probe.o"], tmp_path / "probe")
     system.programs = tmp_path
 
-    expected = ["waits 1", "catches 2", "heap 8", "signals TERM SYS", "random 1", "closed -1"]
+    expected = [
+        "waits 1",
+        "catches 2",
+        "heap 8",
+        "signals TERM SYS",
+        "errors EIO ENOSPC",
+        "random 1",
+        "closed -1",
+    ]
     assert system.run("probe").splitlines() == ["glibc 2.28", *expected]
     assert subprocess.check_output([tmp_path / "probe"], text=True).splitlines()[1:] == expected
 

@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "commands.h"
+#include "host/common/installation.h"
 #include "keyway/spawn.hpp"
 #include "layout/programs.h"
 #include "output/output.h"
@@ -25,11 +26,10 @@ int Become(const std::string& program, const Arguments& words, const std::string
 }
 
 int RunBuild(const std::string& file, const std::string& output, bool is_locked) {
-  const fs::path program = layout::FindProgram("keywayctl");
-  const fs::path script = program.parent_path().parent_path() / "share/keyway/dist/build.py";
+  const fs::path script = FindInstallationRoot() + "/share/keyway/dist/main.py";
   if (access(script.c_str(), R_OK) != 0) {
     return Fail(kError, script.string() + ": " + std::strerror(errno) +
-                            ". `dist build` needs this script: install the package keyway-ctl");
+                            ". `dist build` needs this script: " + layout::AdviseInstalling("keyway-ctl"));
   }
   Arguments words = {"python3", "-B", script, file, "--output", output};
   if (is_locked) words.push_back("--locked");

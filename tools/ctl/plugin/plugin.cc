@@ -36,8 +36,9 @@ int RunList(const Context& context, const std::string& given) {
   for (const auto& entry : std::filesystem::directory_iterator(directory, error)) {
     if (entry.path().extension() == ".so") names.push_back(entry.path().filename());
   }
-  if (given.empty() && layout::IsPortableExecutable()) {
+  if (given.empty() && layout::IsStandaloneExecutable()) {
     Advise("The bundled plugins are built into this program. `plugin list --running` lists those of a node.");
+    Advise("For storage-rocksdb and transport-grpc, " + layout::AdviseInstalling("keyway") + ".");
     if (error == std::errc::no_such_file_or_directory) error.clear();
   }
   if (error) return Fail(kError, "cannot read the directory \"" + directory + "\": " + error.message());

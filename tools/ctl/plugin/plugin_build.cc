@@ -14,6 +14,7 @@
 #include "host/common/installation.h"
 #include "keyway/spawn.hpp"
 #include "keyway/text_file.hpp"
+#include "layout/programs.h"
 #include "output/output.h"
 #include "plugin/sdk_prefix.h"
 
@@ -53,7 +54,11 @@ absl::Status BuildWithCmake(const fs::path& source, const fs::path& build, const
   std::vector<std::string> words = {"cmake", "-S", source, "-B", build, "-DCMAKE_BUILD_RPATH_USE_ORIGIN=ON"};
   if (!sdk.empty() && !fs::exists(build / "CMakeCache.txt"))
     words.push_back("-Dkeyway_DIR=" + sdk + "/lib/cmake/keyway");
-  if (absl::Status configured = RunBuildTool(words); !configured.ok()) return configured;
+  if (absl::Status configured = RunBuildTool(words); !configured.ok()) {
+    if (!sdk.empty()) return configured;
+    return {configured.code(), absl::StrCat(configured.message(), ". If it did not find the SDK, ",
+                                            layout::AdviseInstalling("keyway-dev"))};
+  }
   return RunBuildTool({"cmake", "--build", build});
 }
 
@@ -85,7 +90,8 @@ int RunPluginBuild(const Arguments& words, const std::string& build_directory) {
 absl::Status LinkRustSdk(const fs::path& project, const fs::path& prefix) {
   const fs::path link = project / kRustSdkLink;
   if (fs::exists(link)) return absl::OkStatus();
-  if (prefix.empty()) return absl::NotFoundError("cannot find the SDK: install the package keyway-dev");
+  if (prefix.empty())
+    return absl::NotFoundError("cannot find the SDK: " + layout::AdviseInstalling("keyway-dev"));
   fs::remove(link);  // It may point at the SDK of another machine.
   fs::create_directory_symlink(prefix / "share/keyway/rust/keyway", link);
   return absl::OkStatus();

@@ -10,6 +10,8 @@
 
 #include "absl/strings/str_replace.h"
 #include "commands.h"
+#include "host/common/installation.h"
+#include "layout/programs.h"
 #include "output/output.h"
 #include "plugin/plugin_build.h"
 #include "plugin/sdk_prefix.h"
@@ -72,7 +74,7 @@ int Make(const std::string& kind, const std::string& name, const NewFlags& flags
   if (prefix.empty() || !fs::exists(templates)) {
     return Fail(kError, "cannot find the SDK " +
                             (prefix.empty() ? "next to keywayctl" : "in " + prefix.string()) +
-                            ": install the package keyway-dev, or give its prefix with --sdk");
+                            ": " + layout::AdviseInstalling("keyway-dev") + ", or give its prefix with --sdk");
   }
   const std::vector<std::string> kinds = FoldersOf(templates);
   if (std::find(kinds.begin(), kinds.end(), kind) == kinds.end()) {
@@ -108,13 +110,12 @@ int Make(const std::string& kind, const std::string& name, const NewFlags& flags
 
 std::string SdkPrefix() {
   std::error_code code;
-  const fs::path program = fs::read_symlink("/proc/self/exe", code);
-  // PREFIX/bin/keywayctl, or PREFIX/lib/keyway/bin/keywayctl of the Debian packages.
-  const fs::path near = program.parent_path().parent_path();
-  for (const fs::path& prefix : {near, near.parent_path().parent_path()}) {
-    if (fs::exists(prefix / kTemplates, code)) return prefix;
-  }
-  return "";
+  const fs::path root = fs::path(FindInstallationRoot() + "/bin").parent_path();
+  if (fs::exists(root / kTemplates, code)) return root;
+  // The Debian packages have the programs in PREFIX/lib/keyway/bin. Above an archive, the files may belong to anybody.
+  if (layout::IsPortableExecutable() || root.parent_path().filename() != "lib") return "";
+  const fs::path prefix = root.parent_path().parent_path();
+  return fs::exists(prefix / kTemplates, code) ? prefix : "";
 }
 
 void AddPluginNewCommand(Command* plugin) {

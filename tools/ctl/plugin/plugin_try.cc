@@ -10,7 +10,9 @@
 #include <filesystem>
 
 #include "cli/context.h"
+#include "host/common/installation.h"
 #include "keyway/spawn.hpp"
+#include "layout/programs.h"
 #include "sdk/validator/flags.h"
 
 namespace keyway::ctl {
@@ -40,12 +42,14 @@ int Run(validator::Flags* flags, bool is_bench, const Arguments& files) {
     AddWords("--" + name, *value, &words);
   });
   const std::vector<char*> arguments = MakeArgumentList(words);
-  std::error_code code;
-  const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", code);
+  // The directory of the small archive's program may be /tmp.
+  const std::filesystem::path self = layout::IsStandaloneExecutable() ? FindInstallationRoot() + "/bin/keywayctl"
+                                                                      : layout::FindProgram("keywayctl");
   ::execv((self.parent_path() / kProgram).c_str(), arguments.data());
   ::execvp(kProgram, arguments.data());
-  return Fail(kError, std::string("cannot run ") + kProgram + ": " + std::strerror(errno) +
-                          ". Install the package keyway-dev");
+  const std::string reason = std::strerror(errno);
+  return Fail(kError, std::string("cannot run ") + kProgram + ": " + reason + ": " +
+                          layout::AdviseInstalling("keyway-dev"));
 }
 
 void AddOne(Command* plugin, const char* usage, const char* help, bool is_bench) {

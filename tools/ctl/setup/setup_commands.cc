@@ -101,7 +101,8 @@ int RunClusterInit(const SetupFlags& flags, bool has_probe_port, const Arguments
     PrintLine("Note: an even number of members tolerates no more failures than one member fewer.");
   }
   PrintLine("Wrote " + flags.directory + ". It contains the CA keys: keep it private and back it up.");
-  if (state.storage_engine == "rocksdb") PrintLine("Each member needs the package keyway-storage-rocksdb.");
+  if (state.storage_engine == "rocksdb")
+    PrintLine("Each member needs the package keyway-storage-rocksdb, or the complete archive.");
   PrintLine("Start the members:");
   PrintInstallCommands(flags.directory, state);
   PrintLine("Connect as root:\n  . " + FormatSetupPath(flags.directory, "clients/root/env") +
