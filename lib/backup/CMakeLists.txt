@@ -16,4 +16,4 @@ target_sources(keyway_backup PRIVATE encrypted_file.cc continuous/catalog.cc con
 keyway_optimize_lightly(keyway_backup)
 
 keyway_test(NAME backup_test SOURCES backup_test.cc encrypted_file_test.cc continuous/continuous_test.cc s3/s3_test.cc
-  continuous/block_compression_test.cc LIBS keyway_backup GTest::gmock)
+  continuous/block_compression_test.cc s3/signature_test.cc LIBS keyway_backup GTest::gmock)

@@ -328,6 +328,12 @@ def _conda_program(folder, package, program):
 
 
 @functools.cache
+def libcurl(version):
+    """Returns the path of that version's shared library."""
+    return _conda_program(f"libcurl-{version}", f"libcurl={version}", "libcurl").parents[1] / "lib/libcurl.so.4"
+
+
+@functools.cache
 def helm():
     return _conda_program("helm", "kubernetes-helm=4.2.0", "helm")
 

@@ -17,6 +17,7 @@
 #include <chrono>
 #include <cstdint>
 #include <cstdlib>
+#include <ctime>
 #include <functional>
 #include <map>
 #include <memory>
@@ -26,6 +27,7 @@
 #include <string_view>
 #include <vector>
 
+#include "keyway/http/aws_signature.hpp"
 #include "keyway/http/curl.hpp"
 #include "keyway/http/url.hpp"
 
@@ -35,11 +37,6 @@ namespace keyway::http {
 struct TlsFiles {
   std::string ca_file;  // Replaces the system's CAs.
   std::string cert_file, key_file;
-};
-
-// AWS Signature Version 4. A request with an empty `service` is not signed.
-struct AwsSignature {
-  std::string service, region, access_key, secret_key;
 };
 
 struct Request {
@@ -142,7 +139,7 @@ class Transfer {
 
   Response Run(const Url& url, bool uses_ca_directory) {
     SetProcessOptions();
-    SetMessage();
+    SetMessage(url);
     SetSecurity(url, uses_ca_directory);
     SetLimits();
     SetCallbacks();
@@ -178,23 +175,25 @@ class Transfer {
     if (code != CURLE_OK) setup_code_ = code;
   }
 
-  void SetMessage() {
+  void SetMessage(const Url& url) {
     Set(CURLOPT_URL, request_.url.c_str());
-    // "a/../b" is a valid object key, and must not leave its bucket. libcurl 8.14 refuses to sign a request with this
-    // option, so it is set only for a path that needs it.
-    const std::string path = request_.url.substr(0, request_.url.find('?')) + "/";
-    if (path.find("/./") != std::string::npos || path.find("/../") != std::string::npos) {
-      Set(CURLOPT_PATH_AS_IS, 1L);
-    }
+    // "a/../b" is a valid object key, and must not leave its bucket.
+    Set(CURLOPT_PATH_AS_IS, 1L);
     Set(CURLOPT_CUSTOMREQUEST, request_.method.c_str());
     Set(CURLOPT_USERAGENT, "keyway");
-    for (const std::string& header : request_.headers) {
+    const bool has_body = request_.method == "PUT" || request_.method == "POST";
+    SignedMessage message = {request_.method, request_.url, request_.headers, has_body ? request_.body : ""};
+    const std::vector<std::string> headers =
+        request_.signature.service.empty()
+            ? std::move(message.headers)
+            : SignMessage(std::move(message), url, request_.signature, std::time(nullptr));
+    for (const std::string& header : headers) {
       curl_slist* const list = curl_.slist_append(headers_.get(), header.c_str());
       if (list == nullptr) throw std::bad_alloc();
       if (headers_ == nullptr) headers_.reset(list);
     }
     Set(CURLOPT_HTTPHEADER, headers_.get());
-    if (request_.method != "PUT" && request_.method != "POST") return;
+    if (!has_body) return;
     Set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(request_.body.size()));
     // NOLINTNEXTLINE(bugprone-suspicious-stringview-data-usage): the size was set above.
     Set(CURLOPT_POSTFIELDS, request_.body.empty() ? "" : request_.body.data());
@@ -216,11 +215,6 @@ class Transfer {
     if (!tls.cert_file.empty()) Set(CURLOPT_SSLCERT, tls.cert_file.c_str());
     if (!tls.key_file.empty()) Set(CURLOPT_SSLKEY, tls.key_file.c_str());
     Set(CURLOPT_SSLVERSION, static_cast<long>(CURL_SSLVERSION_TLSv1_2));
-    const AwsSignature& signature = request_.signature;
-    if (signature.service.empty()) return;
-    Set(CURLOPT_AWS_SIGV4, ("aws:amz:" + signature.region + ":" + signature.service).c_str());
-    Set(CURLOPT_USERNAME, signature.access_key.c_str());
-    Set(CURLOPT_PASSWORD, signature.secret_key.c_str());
   }
 
   // These options also apply while the handle is closed.
@@ -377,7 +371,8 @@ inline Response Session::Send(const Request& request) {
   Url url;
   error = ParseUrl(request.url, &url);
   if (!error.empty()) return {.code = CURLE_URL_MALFORMAT, .error = error};
-  if (detail::HasLineBreak(request.signature.access_key) ||
+  const AwsSignature& keys = request.signature;
+  if (detail::HasLineBreak(keys.access_key + keys.region + keys.service) ||
       std::any_of(request.headers.begin(), request.headers.end(), detail::HasLineBreak)) {
     return {.code = CURLE_BAD_FUNCTION_ARGUMENT,
             .error = "a key, token or header contains a line break: remove it"};

@@ -41,12 +41,8 @@ bool Find(void* library, const char* name, Function* function) {
   return *function != nullptr;
 }
 
-inline bool Load(Curl* curl) {
-  void* library = nullptr;
-  for (const char* name : {"libcurl.so.4", "libcurl-gnutls.so.4"}) {
-    if (library == nullptr) library = dlopen(name, RTLD_NOW | RTLD_LOCAL);
-  }
-  return library != nullptr && Find(library, "curl_easy_init", &curl->easy_init) &&
+inline bool FindFunctions(void* library, Curl* curl) {
+  return Find(library, "curl_easy_init", &curl->easy_init) &&
          Find(library, "curl_easy_cleanup", &curl->easy_cleanup) &&
          Find(library, "curl_easy_setopt", &curl->easy_setopt) &&
          Find(library, "curl_easy_getinfo", &curl->easy_getinfo) &&
@@ -59,13 +55,37 @@ inline bool Load(Curl* curl) {
          Find(library, "curl_free", &curl->free) && Find(library, "curl_easy_reset", &curl->easy_reset);
 }
 
+// Returns an error text, or an empty string.
+inline std::string Load(Curl* curl) {
+  constexpr const char* kUsers = "S3, OIDC, OTLP and webhooks need";
+  std::string reason;
+  for (const char* name : {"libcurl.so.4", "libcurl-gnutls.so.4"}) {
+    void* const library = dlopen(name, RTLD_NOW | RTLD_LOCAL);
+    if (library == nullptr) {
+      const char* const text = dlerror();
+      if (reason.empty() && text != nullptr) reason = text;
+      continue;
+    }
+    if (FindFunctions(library, curl)) return "";
+    // The URL functions are the newest that Curl has. RHEL 8 ships 7.61.
+    decltype(&::curl_version_info) version_info = nullptr;
+    const char* const version = Find(library, "curl_version_info", &version_info)
+                                    ? version_info(CURLVERSION_FIRST)->version
+                                    : "unknown";
+    return std::string("the installed libcurl (version ") + version + ") is too old: " + kUsers +
+           " 7.62 or later. Upgrade it, or put a newer " + name + " on LD_LIBRARY_PATH";
+  }
+  return std::string("cannot load libcurl.so.4, which ") + kUsers +
+         ": install the package libcurl4 (RHEL: libcurl). " + reason;
+}
+
 }  // namespace curl_detail
 
 inline const Curl* LoadCurl(std::string* error) {
   static Curl curl;
-  static const bool is_loaded = curl_detail::Load(&curl);
-  if (is_loaded) return &curl;
-  *error = "cannot load libcurl.so.4, which S3, OTLP and OIDC need: install the package libcurl4";
+  static const std::string fault = curl_detail::Load(&curl);
+  if (fault.empty()) return &curl;
+  *error = fault;
   return nullptr;
 }
 
