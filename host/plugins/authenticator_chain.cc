@@ -145,6 +145,7 @@ class AuthenticationCall final : public ChainedCall {
     CallerGroups* caller_groups = nullptr;
     Clock* maybe_clock = nullptr;
     bool are_rules_current = true;  // When the call began.
+    bool has_verifier = false;  // The first authenticator only verifies the certificate, and names nobody.
   };
 
   AuthenticationCall(AuthenticatorChain::Links links, const Arguments& arguments, kw_completion* completion)
@@ -242,7 +243,15 @@ class AuthenticationCall final : public ChainedCall {
     return client.size > offsetof(kw_client, long_session) ? client.long_session : nullptr;
   }
 
+  // The supplier of the TLS material need not find a name in a valid certificate, because another plugin may.
+  bool TakeVerification() {
+    if (result_.code == KW_OK || (result_.code == KW_NOT_FOUND && link().Has(KW_AUTH_CHAINS))) return false;
+    if (result_.code != KW_UNAUTHENTICATED) return TakeFailure();
+    return !absl::StartsWith(result_.text, "no_identity:");  // keyway/authenticator.h defines this prefix.
+  }
+
   bool TakeAnswer() override {
+    if (arguments_.has_verifier && index() == 0) return TakeVerification();
     if (result_.code == KW_OK) return AcceptIdentity();
     const bool chains = link().Has(KW_AUTH_CHAINS);
     const bool is_foreign = chains && result_.code == KW_NOT_FOUND;
@@ -511,6 +520,9 @@ int32_t AuthenticatorChain::StartAuthentication(const kw_evidence& evidence, kw_
   size_t token_links = 0;
   Links links = SelectFor(evidence, maybe_client != nullptr, &token_links);
   if (links.empty()) return evidence.kind == KW_EVIDENCE_X509 ? KW_OK : KW_UNIMPLEMENTED;
+  // Only the supplier of the TLS material knows the CAs, CRLs and allow lists, so no other plugin may bypass it.
+  const bool has_verifier = evidence.kind == KW_EVIDENCE_X509 && links.size() > 1;
+  if (has_verifier) links.insert(links.begin(), links.back());
   const AuthenticationCall::Arguments arguments = {CompleteEvidence(evidence),
                                                    token_links,
                                                    maybe_principal,
@@ -518,7 +530,8 @@ int32_t AuthenticatorChain::StartAuthentication(const kw_evidence& evidence, kw_
                                                    refusals_.get(),
                                                    &caller_groups_,
                                                    maybe_clock_,
-                                                   are_rules_current};
+                                                   are_rules_current,
+                                                   has_verifier};
   return (new AuthenticationCall(std::move(links), arguments, completion))->Start();
 }
 

@@ -242,6 +242,36 @@ TEST_F(ChainTest, ARefusalOrAFailureEndsTheChain) {
   EXPECT_EQ(lines_, std::vector<std::string>{"token|1|10.0.0.1:1|revoked: yesterday|0|"});
 }
 
+TEST_F(ChainTest, TheSupplierOfTheTlsMaterialVerifiesACertificateThatAnotherPluginNames) {
+  Answer supplier;
+  Add(KW_KNOWS(KW_EVIDENCE_X509) | KW_AUTH_CHAINS, Accepting("web"));
+  Add(KW_KNOWS(KW_EVIDENCE_X509), [&](auto&&... arguments) { return supplier(arguments...); });
+
+  for (const Answer& valid : {Accepting("common-name"), Failing(KW_UNAUTHENTICATED, "no_identity: no URI")}) {
+    supplier = valid;
+    EXPECT_EQ(Identify(KW_EVIDENCE_X509), KW_OK);
+    EXPECT_EQ(name(), "web");
+  }
+  for (const char* reason : {"revoked: yesterday", "unknown_ca: x", "bad_certificate: not allowed", ""}) {
+    supplier = Failing(KW_UNAUTHENTICATED, reason);
+    EXPECT_EQ(Identify(KW_EVIDENCE_X509), KW_UNAUTHENTICATED) << reason;
+    EXPECT_EQ(name(), "");
+  }
+  supplier = Failing(KW_UNAVAILABLE);
+  EXPECT_EQ(Identify(KW_EVIDENCE_X509), KW_UNAVAILABLE);
+}
+
+TEST_F(ChainTest, TheSupplierOfTheTlsMaterialDecidesOnACertificateThatNoOtherPluginNames) {
+  Answer supplier = Accepting("common-name");
+  Add(KW_KNOWS(KW_EVIDENCE_X509) | KW_AUTH_CHAINS, Failing(KW_NOT_FOUND));
+  Add(KW_KNOWS(KW_EVIDENCE_X509), [&](auto&&... arguments) { return supplier(arguments...); });
+
+  EXPECT_EQ(Identify(KW_EVIDENCE_X509), KW_OK);
+  EXPECT_EQ(name(), "common-name");
+  supplier = Failing(KW_UNAUTHENTICATED, "no_identity: no URI");
+  EXPECT_EQ(Identify(KW_EVIDENCE_X509), KW_UNAUTHENTICATED);
+}
+
 TEST_F(ChainTest, RefusalsAreLoggedWithARateLimit) {
   Add(kKnowsTokens | KW_AUTH_CHAINS, Failing(KW_NOT_FOUND, "other: a"));
   Add(kKnowsTokens | KW_AUTH_CHAINS, Failing(KW_NOT_FOUND, "other: b"));
