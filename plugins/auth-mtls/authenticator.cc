@@ -8,9 +8,11 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstddef>
 #include <cstring>
 #include <set>
 
+#include "keyway/uri_san.hpp"
 #include "keyway/url.hpp"
 
 namespace keyway::auth_mtls {
@@ -83,6 +85,12 @@ void ReportWarnings(const OptionCheck& check, const Options& options, const Mate
     warn("peer_cert_file is set, but no peer URL is https://, so members are not asked for a certificate");
   }
   if (maybe_client != nullptr && !SharedRootOf(*maybe_client, *maybe_peer).empty()) warn(kSharedCaHint);
+  if (tls::HasOnlyUriNames(maybe_peer->leaf.get())) {
+    if (!options.peer_policy.allowed_hostnames.empty() || !options.peer_policy.allowed_cns.empty()) return;
+    return warn(options.peer.chain.Text() +
+                ": the certificate has only URI SANs, which needs [transport] peer_name_check = \"off\". Any "
+                "certificate of the CA is then accepted, so list the members' URIs in peer_allowed_hostnames");
+  }
   for (const std::string& text : check.Strings("keyway.own_peer_urls")) {
     Url url;
     std::string ignored;
@@ -336,7 +344,12 @@ void Authenticator::Answer(const Question& question) {
     std::memcpy(question.out->name, verdict.principal.data(), verdict.principal.size());
     return Complete(question.completion, KW_OK);
   }
-  port->refusals[static_cast<size_t>(verdict.refusal)].Add();
+  // The host first asks only for a verification if other authenticators can name the user.
+  const bool has_successors =
+      question.evidence->size > offsetof(kw_evidence, remaining) && question.evidence->remaining != 0;
+  if (!has_successors || verdict.refusal != tls::Refusal::kNoIdentity) {
+    port->refusals[static_cast<size_t>(verdict.refusal)].Add();
+  }
   Refuse(question.completion, KW_UNAUTHENTICATED, std::string_view(verdict.text));
 }
 

@@ -20,7 +20,7 @@ const kw_config_field kOptionFields[] = {
     {"allowed_cns", "strings", "[]",
      "Common names, one of which a client certificate must have. Empty: any."},
     {"allowed_hostnames", "strings", "[]",
-     "Host names or IP addresses, one of which a client certificate must have as a SAN. Empty: any."},
+     "Host names, IP addresses or URIs, one of which a client certificate must have as a SAN. Empty: any."},
     {"peer_cert_file", "string", "",
      "Certificate chain (PEM, leaf first) that this member presents to other members. Empty: peers have no "
      "TLS."},
@@ -42,7 +42,7 @@ const kw_config_field kOptionFields[] = {
     {"peer_allowed_cns", "strings", "[]",
      "Common names, one of which a member certificate must have. Empty: any."},
     {"peer_allowed_hostnames", "strings", "[]",
-     "Host names or IP addresses, one of which a member certificate must have as a SAN. Empty: any."},
+     "Host names, IP addresses or URIs, one of which a member certificate must have as a SAN. Empty: any."},
     {"identity", "enum(cn|dns-san|uri-san|none)", "cn",
      "Part of a client certificate that is the user name: the CN, the first DNS SAN or the first URI SAN. "
      "none: "

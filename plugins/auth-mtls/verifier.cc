@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "keyway/authenticator.h"
+#include "keyway/uri_san.hpp"
 #include "material.h"
 
 namespace keyway::auth_mtls {
@@ -55,6 +56,7 @@ bool NameOf(X509* leaf, const Policy& policy, std::string* name, std::string* wh
     // Members are known by their addresses, which the transport compares; this is for the log.
     *name = tls::CommonNameOf(leaf);
     if (!IsPlain(*name)) *name = AlternativeName(leaf, GEN_DNS);
+    if (!IsPlain(*name)) *name = AlternativeName(leaf, GEN_URI);
     if (!IsPlain(*name)) name->clear();
     return true;
   }
@@ -98,7 +100,9 @@ std::string CheckAllowedNames(X509* leaf, const Policy& policy) {
   if (!policy.allowed_cns.empty() && std::ranges::count(policy.allowed_cns, tls::CommonNameOf(leaf)) == 0) {
     return policy.is_peer ? "the CN is not in peer_allowed_cns" : "the CN is not in allowed_cns";
   }
-  const auto matches = [&](const std::string& host) { return tls::MatchesHost(leaf, host); };
+  const auto matches = [&](const std::string& name) {
+    return name.find("://") != std::string::npos ? tls::MatchesUri(leaf, name) : tls::MatchesHost(leaf, name);
+  };
   if (policy.allowed_hostnames.empty() || std::ranges::any_of(policy.allowed_hostnames, matches)) return "";
   return policy.is_peer ? "no SAN matches peer_allowed_hostnames" : "no SAN matches allowed_hostnames";
 }

@@ -130,7 +130,8 @@ bool Dialer::OpenChannel(uint32_t lane, const std::string& target) {
   args.push_back(Number(GRPC_ARG_DNS_ARES_QUERY_TIMEOUT_MS, static_cast<int>(kResolveTimeoutNs / 1'000'000)));
   const grpc_channel_args list = {args.size(), args.data()};
   grpc_channel_credentials* credentials =
-      url_.is_tls ? io_->tls_client().NewChannelCredentials(FindCertificateHost(url_), &failure_)
+      url_.is_tls ? io_->tls_client().NewChannelCredentials(FindCertificateHost(url_),
+                                                            io_->options().peer_name_check, &failure_)
                   : grpc_insecure_credentials_create();
   if (credentials == nullptr) return false;
   channels_[lane] = grpc_channel_create(target.c_str(), credentials, &list);

@@ -41,6 +41,7 @@ struct Verifier {
   grpc_tls_certificate_verifier_external table = {};
   std::shared_ptr<const Material> material;
   std::string host;
+  bool allows_uri_names = false;
 
   static int Verify(void* self, grpc_tls_custom_verification_check_request* request,
                     grpc_tls_on_custom_verification_check_done_cb, void*, grpc_status_code* status,
@@ -49,7 +50,8 @@ struct Verifier {
     const auto text = [](const char* pem) { return std::string_view(pem == nullptr ? "" : pem); };
     const PeerChain peer(text(request->peer_info.peer_cert), text(request->peer_info.peer_cert_full_chain));
     std::string refusal = CheckChain(*verifier->material, peer, true);
-    if (refusal.empty() && !peer.IsFor(verifier->host)) {
+    if (refusal.empty() && !peer.IsFor(verifier->host) &&
+        !(verifier->allows_uri_names && tls::HasOnlyUriNames(peer.certificates.front().get()))) {
       refusal = "name_mismatch: the certificate is for " + peer.Names() + ", not for " + verifier->host;
     }
     *status = refusal.empty() ? GRPC_STATUS_OK : GRPC_STATUS_UNAUTHENTICATED;
@@ -254,7 +256,8 @@ grpc_server_credentials* TlsRole::NewServerCredentials() {
           GRPC_SSL_REQUEST_CLIENT_CERTIFICATE_BUT_DONT_VERIFY, &TlsRole::Fetch, &served_.back()));
 }
 
-grpc_channel_credentials* TlsRole::NewChannelCredentials(const std::string& host, std::string* error) {
+grpc_channel_credentials* TlsRole::NewChannelCredentials(const std::string& host, tls::PeerNameCheck check,
+                                                         std::string* error) {
   std::shared_ptr<const Material> material = Refresh(error);
   if (material == nullptr) return nullptr;
   grpc_tls_credentials_options* options = grpc_tls_credentials_options_create();
@@ -262,6 +265,7 @@ grpc_channel_credentials* TlsRole::NewChannelCredentials(const std::string& host
   auto* verifier = new Verifier;
   verifier->material = std::move(material);
   verifier->host = host;
+  verifier->allows_uri_names = check == tls::PeerNameCheck::kOff;
   verifier->table.user_data = verifier;
   verifier->table.verify = &Verifier::Verify;
   verifier->table.cancel = [](void*, grpc_tls_custom_verification_check_request*) {};

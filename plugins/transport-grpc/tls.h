@@ -21,6 +21,7 @@
 #include "keyway/host.h"
 #include "keyway/plugin.hpp"
 #include "keyway/tls.hpp"
+#include "keyway/uri_san.hpp"
 
 namespace keyway::transport_grpc {
 
@@ -72,7 +73,8 @@ class TlsRole {
   // Credentials for a listener, which ask this role at every handshake. This outlives them.
   grpc_server_credentials* NewServerCredentials();
   // Credentials for a connection to `host`. NULL: `*error` says why.
-  grpc_channel_credentials* NewChannelCredentials(const std::string& host, std::string* error);
+  grpc_channel_credentials* NewChannelCredentials(const std::string& host, tls::PeerNameCheck check,
+                                                  std::string* error);
 
  private:
   static grpc_ssl_certificate_config_reload_status Fetch(void* served,

@@ -168,6 +168,7 @@ bool Dialer::StartAddress(const Address& address) {
       Stream discarded(fd, nullptr);
       return false;
     }
+    if (io_->options().peer_name_check == tls::PeerNameCheck::kOff) tls::AllowUriNames(ssl.get());
   }
   stream_ = std::make_unique<Stream>(fd, std::move(ssl));
   state_ = State::kConnecting;

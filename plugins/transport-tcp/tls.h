@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "keyway/tls_role.hpp"
+#include "keyway/uri_san.hpp"
 
 namespace keyway::transport_tcp {
 

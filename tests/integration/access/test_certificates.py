@@ -154,6 +154,13 @@ def test_allowed_hostnames_match_sans_as_in_go(serve, ca):
         )
 
 
+def test_allowed_hostnames_match_uris_exactly(serve, ca):
+    node = serve(allowed_hostnames=["spiffe://example.org/web"])
+    assert put_as(node, ca, issue(ca, "/CN=app", "subjectAltName=URI:spiffe://example.org/web")) == "OK"
+    for name in ("URI:spiffe://example.org/web/2", "URI:spiffe://example.org/Web", "DNS:example.org"):
+        assert "allowed_hostnames" in put_as(node, ca, issue(ca, "/CN=app", f"subjectAltName={name}")), name
+
+
 def test_allowed_cns_match_exactly(serve, ca):
     node = serve(allowed_cns=["app"])
     assert put_as(node, ca, issue(ca, "/CN=app", CLIENT)) == "OK"
@@ -273,6 +280,44 @@ def test_a_separate_certificate_for_dialing(make_cluster, ca, transport, names, 
         for node in nodes:
             wait_until("the refusal is logged", lambda n=node: "refused: name_mismatch" in n.log())
         assert "peer_connected" not in nodes[0].log() + nodes[1].log()
+
+
+def spiffe_options(ca, name, names=""):
+    own = issue(ca, "/O=SPIRE", f"subjectAltName=URI:spiffe://example.org/{name}{names}")
+    return peer_options(ca, own, peer_allowed_hostnames=["spiffe://example.org/keyway"])
+
+
+@both_transports
+def test_members_with_only_a_uri_san_connect_without_the_name_check(make_cluster, ca, transport):
+    options = spiffe_options(ca, "keyway")
+    assert_replicates(start_pair(make_cluster, transport, [options] * 2, peer_name_check="off"))
+
+
+@pytest.mark.slow
+@both_transports
+@pytest.mark.parametrize(
+    ("name", "names", "check", "is_trusted", "reason"),
+    [
+        ("keyway", "", "address", True, "mismatch"),
+        ("keyway", ",IP:10.9.9.9", "off", True, "mismatch"),
+        ("keyway/other", "", "off", True, "peer_allowed_hostnames"),
+        ("keyway", "", "off", False, "unknown_ca"),
+    ],
+)
+def test_a_dialing_member_still_verifies_a_uri_san(
+    make_cluster, ca, tmp_path, transport, name, names, check, is_trusted, reason
+):
+    other = spiffe_options(ca if is_trusted else pki.Authority(tmp_path, "other"), name, names)
+
+    _, strict = start_pair(
+        make_cluster, transport, [other, spiffe_options(ca, "keyway")], peer_name_check=check
+    )
+
+    wait_until(
+        "the dialing side refuses",
+        lambda: any("peer_unreachable" in line and reason in line for line in strict.log().splitlines()),
+    )
+    assert "peer_connected" not in strict.log()
 
 
 @both_transports
