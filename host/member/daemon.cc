@@ -215,7 +215,9 @@ class Daemon {
          {"config", options_.config_file},
          {"descriptors_max", RaiseDescriptorLimit()}});
     ReportMachineDefaults(&logger_, &metrics_);
-    WarnOfLocalUrls(config_, plugins->ListenClientUrls(), &logger_);
+    const std::vector<std::string> etcd_urls = plugins->ListenClientUrls("api-etcd");
+    LogUnadvertisedUrls(config_, etcd_urls, plugins->ListenClientUrls(), &logger_);
+    WarnOfLocalUrls(config_, etcd_urls, &logger_);
     WarnOfPlainUrls(config_, plugins->ListenClientUrls(), &logger_);
     WarnOfOpenDataDir(config_, &logger_);
     if (options_.ignores_cluster_settings) {
@@ -241,7 +243,7 @@ class Daemon {
     // The operator of a volatile engine knows that its data does not last.
     if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) == 0)
       ReportVolatileDisks(config_, plugins->PluginOptions(), &logger_, &metrics_);
-    core::CoreConfig core = CoreConfigOf(config_, plugins->ListenClientUrls());
+    core::CoreConfig core = CoreConfigOf(config_, etcd_urls);
     core.policy.start.was_removed = swap.HasRemovedData();
     std::vector<ConfigError> errors = CheckMemberUrls(config_, plugins->transport());
     const std::string unmet =

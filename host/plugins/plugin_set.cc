@@ -339,10 +339,11 @@ PluginInventory PluginSet::Inventory() const {
   return {config_.check_level, std::move(items)};
 }
 
-std::vector<std::string> PluginSet::ListenClientUrls() const {
+std::vector<std::string> PluginSet::ListenClientUrls(std::string_view plugin_id) const {
   std::vector<std::string> urls;
   for (const Instance& instance : instances_) {
     if (instance.section->kind != "api") continue;
+    if (!plugin_id.empty() && instance.descriptor->id != plugin_id) continue;
     const std::vector<std::string>& own = instance.options.Strings("listen");
     urls.insert(urls.end(), own.begin(), own.end());
   }

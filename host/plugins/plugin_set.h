@@ -72,8 +72,8 @@ class PluginSet {
   const std::vector<ConfigError>& warnings() const { return warnings_; }
   // The plugins and their options.
   PluginInventory Inventory() const;
-  // What all [[api]] sections name in their option `listen`: the client URLs of this node.
-  std::vector<std::string> ListenClientUrls() const;
+  // Returns the values of the option `listen` of all [[api]] sections, or only of those with this plugin.
+  std::vector<std::string> ListenClientUrls(std::string_view plugin_id = {}) const;
 
   // Complete after Start(), until Stop(). At [check] level off these are the plugins' own instances and
   // completed tables; at the other levels the checker stands between (keyway/checker.h).

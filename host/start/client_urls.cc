@@ -2,6 +2,9 @@
 #include "host/start/client_urls.h"
 
 #include <algorithm>
+#include <utility>
+
+#include "kernel/member/membership.h"
 
 namespace keyway {
 namespace {
@@ -47,6 +50,16 @@ std::vector<std::string> ToldClientUrls(const Config& config,
     url.replace(static_cast<size_t>(host.data() - url.data()), host.size(), own_host);
   }
   return urls;
+}
+
+std::vector<std::string> RemoveUnlistableUrls(std::vector<std::string>* urls) {
+  std::vector<std::string> removed;
+  for (std::string& url : std::exchange(*urls, {})) {
+    std::vector<std::string> extended = *urls;
+    extended.push_back(url);
+    (NormalizeUrls(&extended).ok() ? *urls : removed).push_back(std::move(url));
+  }
+  return removed;
 }
 
 }  // namespace keyway

@@ -36,6 +36,7 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
     core.initial_members.push_back({member.name, member.urls});
   }
   core.advertise_client_urls = ToldClientUrls(config, listen_client_urls);
+  RemoveUnlistableUrls(&core.advertise_client_urls);
   core.tick_ms = static_cast<uint32_t>(config.heartbeat_ms);
   core.election_ticks =
       static_cast<uint32_t>((config.election_ms + config.heartbeat_ms - 1) / config.heartbeat_ms);

@@ -8,6 +8,27 @@
 
 namespace keyway {
 
+void LogUnadvertisedUrls(const Config& config, const std::vector<std::string>& etcd_urls,
+                         const std::vector<std::string>& listen_client_urls, Logger* logger) {
+  std::vector<std::string> advertised = ToldClientUrls(config, etcd_urls);
+  for (const std::string& url : RemoveUnlistableUrls(&advertised)) {
+    Log(logger, KW_LOG_WARN, "client_url_not_advertised",
+        {{"url", url},
+         {"hint",
+          "the member list holds at most 32 URLs of the form SCHEME://HOST:PORT; set [node] "
+          "advertise_client_urls to such URLs"}});
+  }
+  if (!config.advertise_client_urls.empty()) return;
+  for (const std::string& url : listen_client_urls) {
+    if (std::ranges::count(etcd_urls, url) != 0) continue;
+    Log(logger, advertised.empty() ? KW_LOG_WARN : KW_LOG_INFO, "client_url_not_advertised",
+        {{"url", url},
+         {"hint",
+          "the member list names only the URLs of api-etcd; if this plugin serves etcd's API too, set [node] "
+          "advertise_client_urls"}});
+  }
+}
+
 void WarnOfLocalUrls(const Config& config, const std::vector<std::string>& listen_client_urls,
                      Logger* logger) {
   const std::vector<std::string> told = ToldClientUrls(config, listen_client_urls);

@@ -11,6 +11,10 @@
 
 namespace keyway {
 
+// Logs each client URL that the member list omits. `etcd_urls` are those of `listen_client_urls` that serve etcd's API.
+void LogUnadvertisedUrls(const Config& config, const std::vector<std::string>& etcd_urls,
+                         const std::vector<std::string>& listen_client_urls, Logger* logger);
+
 // Warns if clients of other machines can connect, but are told a URL at which they cannot reach this node.
 void WarnOfLocalUrls(const Config& config, const std::vector<std::string>& listen_client_urls,
                      Logger* logger);

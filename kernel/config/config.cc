@@ -15,7 +15,7 @@ constexpr kw_config_field kNodeFields[] = {
     {"name", "string", nullptr, "Name of this member. It must be a key of [cluster.members]."},
     {"data_dir", "path", "keyway-data", "Directory for this member's store and Raft log."},
     {"advertise_client_urls", "strings", "[]",
-     "Client URLs that the member list reports for this member. Empty: the URLs that [[api]] listens on."},
+     "Client URLs that the member list reports for this member. Empty: the URLs that api-etcd listens on."},
     {"slow_request", "duration(0..3600000)", "300ms",
      "Log requests that take longer than this. 0s disables the log entry."},
     {"log_level", "enum(debug|info|warn|error)", "info",

@@ -39,7 +39,7 @@ KERNEL_FOR_HOST = {
     "kernel/core/node.h", "kernel/replica/core_config.h",  # Its start, its stop and its clients' requests.
     # These constants and helpers give no access to a member.
     "kernel/auth/users.h", "kernel/core/timer.h", "kernel/raft/quorum.h", "kernel/service/cluster/rule_changes.h",
-    "kernel/state/key_prefix.h",
+    "kernel/state/key_prefix.h", "kernel/member/membership.h",
 }
 # host/offline uses the kernel's internals on a stopped member. Other folders see only this header of it.
 OFFLINE_ENTRY = "host/offline/offline.h"
