@@ -102,6 +102,11 @@ const IoEvent* SteppedProcess::RunToNextEvent() {
   }
   int status = 0;
   ::waitpid(child_, &status, WUNTRACED);
+  while (WIFSTOPPED(status) && shared_->event.kind == IoEvent::kGrown) {
+    disk_.Apply(shared_->event);
+    ::kill(child_, SIGCONT);
+    ::waitpid(child_, &status, WUNTRACED);
+  }
   is_stopped_ = WIFSTOPPED(status);
   if (!is_stopped_) {
     child_ = 0;

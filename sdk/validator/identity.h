@@ -29,13 +29,14 @@ class Identity {
     return code;
   }
   // What it knows can be asked without a start.
-  static bool KnowsCertificatesAlone(const kw_descriptor& descriptor) {
+  static bool KnowsCertificatesAlone(const kw_descriptor& descriptor, bool* maybe_chains = nullptr) {
     Identity identity;
     kw_plugin* plugin = nullptr;
     if (descriptor.create(identity.running.host.get(), nullptr, 0, &plugin, &identity.running.error) != KW_OK)
       return false;
     identity.table = TableOf<kw_authenticator>(plugin, KW_AUTHENTICATOR);
     plugin->destroy(plugin);
+    if (maybe_chains != nullptr) *maybe_chains = identity.Has(KW_AUTH_CHAINS);
     return identity.KnowsCertificatesAlone();
   }
   bool Knows(uint32_t kind) const {

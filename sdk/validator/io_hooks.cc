@@ -91,10 +91,10 @@ int Sync(int descriptor, int (*real)(int)) {
 
 // An offset of -1 stands for the descriptor's position, here and in Read(). `count` is in bytes or in vectors.
 template <typename Count, typename Call>
-ssize_t Write(int descriptor, off_t offset, Count count, const Call& call) {
+ssize_t Write(int descriptor, off_t offset, Count count, const Call& call, bool requests_sync = false) {
   struct stat info = {};
   if (hooked == nullptr || ::fstat(descriptor, &info) != 0 || !S_ISREG(info.st_mode)) return call(count);
-  const bool is_synced = (::fcntl(descriptor, F_GETFL) & O_DSYNC) != 0;
+  const bool is_synced = requests_sync || (::fcntl(descriptor, F_GETFL) & O_DSYNC) != 0;
   if (info.st_size != 0 && !is_synced && !hooked.load()->reports_all) return call(count);
   const std::lock_guard lock(hooked.load()->mutex);
   const std::string path = FindObservedPath(descriptor);
@@ -129,6 +129,21 @@ int Change(IoEvent::Kind kind, int descriptor, const char* name, const Call& cal
   if (may_fail && Report(IoEvent::kRename, path) != 0) return -1;
   const int result = call();
   if (result == 0 && !path.empty()) Report(kind, path);
+  return result;
+}
+
+// `call` may change the size of the file that FindObservedPath() finds for these arguments.
+template <typename Call>
+int Resize(int descriptor, const char* name, const Call& call) {
+  if (hooked == nullptr) return call();
+  const std::lock_guard lock(hooked.load()->mutex);
+  const std::string path = FindObservedPath(descriptor, name);
+  struct stat before = {}, after = {};
+  if (path.empty() || ::stat(path.c_str(), &before) != 0) return call();
+  const int result = call();
+  if (result != 0 || ::stat(path.c_str(), &after) != 0) return result;
+  if (after.st_size < before.st_size) Report(IoEvent::kTruncated, path);
+  if (after.st_size > before.st_size) Report(IoEvent::kGrown, path, before.st_size, after.st_size);
   return result;
 }
 
@@ -179,6 +194,14 @@ ssize_t pwritev(int descriptor, const iovec* parts, int count, off_t at) {
 ssize_t pwritev64(int descriptor, const iovec* parts, int count, off_t at) {
   return pwritev(descriptor, parts, count, at);
 }
+ssize_t pwritev2(int descriptor, const iovec* parts, int count, off_t at, int how) {
+  static const auto real = FindReal<ssize_t(int, const iovec*, int, off_t, int)>("pwritev2");
+  const auto call = [&](int taken) { return real(descriptor, parts, taken, at, how); };
+  return Write(descriptor, at, count, call, (how & (RWF_DSYNC | RWF_SYNC)) != 0);
+}
+ssize_t pwritev64v2(int descriptor, const iovec* parts, int count, off_t at, int how) {
+  return pwritev2(descriptor, parts, count, at, how);
+}
 
 ssize_t read(int descriptor, void* bytes, size_t count) {
   static const auto real = FindReal<ssize_t(int, void*, size_t)>("read");
@@ -194,11 +217,28 @@ ssize_t pread64(int descriptor, void* bytes, size_t count, off_t at) {
 
 int ftruncate(int descriptor, off_t bytes) noexcept {
   static const auto real = FindReal<int(int, off_t)>("ftruncate");
-  struct stat info = {};
-  if (::fstat(descriptor, &info) != 0 || info.st_size <= bytes) return real(descriptor, bytes);
-  return Change(IoEvent::kTruncated, descriptor, "", [&] { return real(descriptor, bytes); });
+  return Resize(descriptor, "", [&] { return real(descriptor, bytes); });
 }
 int ftruncate64(int descriptor, off_t bytes) noexcept { return ftruncate(descriptor, bytes); }
+int truncate(const char* name, off_t bytes) noexcept {
+  static const auto real = FindReal<int(const char*, off_t)>("truncate");
+  return Resize(AT_FDCWD, name, [&] { return real(name, bytes); });
+}
+int truncate64(const char* name, off_t bytes) noexcept { return truncate(name, bytes); }
+int fallocate(int descriptor, int how, off_t at, off_t bytes) {
+  static const auto real = FindReal<int(int, int, off_t, off_t)>("fallocate");
+  return Resize(descriptor, "", [&] { return real(descriptor, how, at, bytes); });
+}
+int fallocate64(int descriptor, int how, off_t at, off_t bytes) {
+  return fallocate(descriptor, how, at, bytes);
+}
+int posix_fallocate(int descriptor, off_t at, off_t bytes) {
+  static const auto real = FindReal<int(int, off_t, off_t)>("posix_fallocate");
+  return Resize(descriptor, "", [&] { return real(descriptor, at, bytes); });
+}
+int posix_fallocate64(int descriptor, off_t at, off_t bytes) {
+  return posix_fallocate(descriptor, at, bytes);
+}
 
 int renameat2(int from_directory, const char* from, int to_directory, const char* to, unsigned how) noexcept {
   static const auto real = FindReal<int(int, const char*, int, const char*, unsigned)>("renameat2");

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Observes a plugin's file operations, and makes them fail. This program replaces the C library's functions that sync,
-// read, write, truncate, rename and remove files. It does not see raw system calls, io_uring, or the reads and writes
+// read, write, resize, rename and remove files. It does not see raw system calls, io_uring, or the reads and writes
 // inside stdio.
 #pragma once
 
@@ -33,6 +33,7 @@ struct IoEvent {
     kRenamed,      // `path` is the new name.
     kRemoved,
     kProgress,  // The test has called ReportProgress().
+    kGrown,  // A call such as ftruncate() has raised the size from `begin` to `end`. Only the disk receives this.
   };
   Kind kind = kProgress;
   off_t begin = 0, end = 0;

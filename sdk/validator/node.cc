@@ -9,6 +9,7 @@
 #include <sstream>
 
 #include "identity.h"
+#include "node_certificates.h"
 #include "node_process.h"
 #include "subject.h"
 
@@ -29,6 +30,21 @@ class Node : public ::testing::Test {
       text += "[[api]]\nplugin = 'api-etcd'\nlisten = ['" + (scheme + client_) + "']\n";
     if (section == "[backup]") text += "[[metrics]]\nplugin = 'metrics-prometheus'\n";
     return text;
+  }
+  // Returns a section that supplies the TLS material behind a chained authenticator of certificates.
+  std::string MakeMtlsSection() const {
+    const std::string& at = node_.directory();
+    WriteNodeCertificates(at);
+    return "[[auth]]\nplugin = 'auth-mtls'\ncert_file = '" + at + "/node.pem'\nkey_file = '" + at +
+           "/node.key'\nca_file = '" + at + "/ca.pem'\n";
+  }
+  // The plugin may refuse this certificate, so only the checking host judges the call.
+  void PresentCertificate() const {
+    const std::string& at = node_.directory();
+    const std::string command = NodeProcess::Program("keywayctl") + " --endpoints=https://" + client_ +
+                                " --cacert='" + at + "/ca.pem' --cert='" + at + "/node.pem' --key='" + at +
+                                "/node.key' get key >&2";
+    (void)!std::system(command.c_str());
   }
   // At each port clients that stay: silent, in the middle of a request, with nonsense, and with lines that many simple
   // protocols know. They give the node a moment to answer.
@@ -82,9 +98,12 @@ PROMISE(Node, StartsServesAndStops,
     GTEST_SKIP() << program << " does not exist: install the package keyway";
   const bool is_api = std::string_view(section) == "[[api]]";
   // Who knows people by certificates alone is of no use without encryption, and the node says so.
+  bool chains = false;
   const bool is_encrypted =
-      std::string_view(section) == "[[auth]]" && Identity::KnowsCertificatesAlone(Provider(nullptr));
-  const std::string fault = node_.Start(Sections(section, is_encrypted ? "https://" : "http://"));
+      std::string_view(section) == "[[auth]]" && Identity::KnowsCertificatesAlone(Provider(nullptr), &chains);
+  const bool uses_mtls = is_encrypted && chains;
+  const std::string fault =
+      node_.Start(Sections(section, is_encrypted ? "https://" : "http://") + (uses_mtls ? MakeMtlsSection() : ""));
   if (!fault.empty()) FAIL() << fault;
   const std::string before = node_.State();
   if (!is_api && !is_encrypted) {
@@ -96,6 +115,7 @@ PROMISE(Node, StartsServesAndStops,
       script = "out=$( (" + script + ") 2>&1) || { echo \"$out\" >&2; echo \"$out\" | grep -q 'permission denied'; }";
     EXPECT_EQ(std::system(script.c_str()), 0) << node_.LastWords();
   }
+  if (uses_mtls) PresentCertificate();
   if (is_api) ConnectClients();
   if (std::string_view(section) == "[backup]" && !WaitForBackup())
     ADD_FAILURE() << "the plugin requested no snapshot (KW_REQ_SNAPSHOT in keyway/kernel.h): pass --option "

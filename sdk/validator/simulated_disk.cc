@@ -9,10 +9,17 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <numeric>
 #include <system_error>
 #include <utility>
 
 namespace keyway::validator {
+
+// A rise of a file's size in one step, as by ftruncate().
+struct Growth {
+  off_t from = 0, to = 0;
+};
+
 namespace {
 
 namespace fs = std::filesystem;
@@ -39,24 +46,50 @@ void CopyRange(const FileContent& from, off_t begin, off_t end, FileContent* to)
   }
 }
 
-// Appended bytes survive up to a random point, often in a header or trailer. Each overwritten page is either old or new.
+// Returns a size near `wanted` that a power cut can leave while a file grows from `begin` to `end`. A size within a
+// growth moves to its nearer end. Appends are cut at page boundaries, which can fall anywhere in a record, unless the
+// records are aligned.
+off_t FindPossibleSize(off_t wanted, off_t begin, off_t end, const std::vector<Growth>& growths) {
+  if (wanted == begin) return wanted;
+  for (const auto [from, to] : growths) {
+    if (from < wanted && wanted < to) return wanted - from < to - wanted ? from : to;
+    if (to <= wanted) begin = std::max(begin, to);
+    if (from >= wanted) end = std::min(end, from);
+  }
+  return wanted - wanted % std::gcd(std::gcd(begin, end), kDiskPageBytes);
+}
+
+// Each page of [begin, end) in `current` either stays or gets the bytes of `old`.
+void TearPages(const FileContent& old, off_t begin, off_t end, std::mt19937_64* random,
+               FileContent* current) {
+  for (auto index = static_cast<size_t>(begin / kChunkBytes); index < CountChunks(end); ++index) {
+    if ((index < old.chunks.size() ? old.chunks[index] : nullptr) == current->chunks[index]) continue;
+    const std::string old_bytes = CopyChunk(old, index);
+    std::string mixed = CopyChunk(*current, index);
+    const off_t last = std::min(kChunkBytes, end - OffsetOfChunk(index));
+    for (off_t at = std::max<off_t>(begin - OffsetOfChunk(index), 0), next = 0; at < last; at = next) {
+      next = std::min(at - at % kDiskPageBytes + kDiskPageBytes, last);
+      if ((*random)() % 2 == 0)
+        std::memcpy(mixed.data() + at, old_bytes.data() + at, static_cast<size_t>(next - at));
+    }
+    current->chunks[index] = std::make_shared<const std::string>(std::move(mixed));
+  }
+}
+
+// Appended bytes survive up to a random point, often in a header or trailer. Each overwritten page is either old or new,
+// and the old pages of a growth are zeros.
 FileContent TearContent(const FileContent& durable, FileContent current, bool was_truncated,
-                        std::mt19937_64* random) {
+                        const std::vector<Growth>& growths, std::mt19937_64* random) {
   const off_t kept_bytes = was_truncated ? 0 : std::min(durable.bytes, current.bytes);
   const auto appended = static_cast<uint64_t>(current.bytes - kept_bytes);
   const uint64_t reach = (*random)() % 2 == 0 ? appended : std::min<uint64_t>(appended, 16);
   const auto distance = static_cast<off_t>((*random)() % (reach + 1));
-  current.bytes = (*random)() % 2 == 0 ? kept_bytes + distance : current.bytes - distance;
-  for (size_t index = 0; index < CountChunks(kept_bytes); ++index) {
-    if (durable.chunks[index] == current.chunks[index]) continue;
-    const std::string old = CopyChunk(durable, index);
-    std::string mixed = CopyChunk(current, index);
-    const off_t end = std::min(kChunkBytes, kept_bytes - OffsetOfChunk(index));
-    for (off_t page = 0; page < end; page += kDiskPageBytes) {
-      const auto bytes = static_cast<size_t>(std::min(kDiskPageBytes, end - page));
-      if ((*random)() % 2 == 0) std::memcpy(mixed.data() + page, old.data() + page, bytes);
-    }
-    current.chunks[index] = std::make_shared<const std::string>(std::move(mixed));
+  const off_t wanted = (*random)() % 2 == 0 ? kept_bytes + distance : current.bytes - distance;
+  current.bytes = std::min(current.bytes, FindPossibleSize(wanted, kept_bytes, current.bytes, growths));
+  TearPages(durable, 0, kept_bytes, random, &current);
+  for (const auto [from, to] : growths) {
+    const off_t begin = std::max(from, kept_bytes), end = std::min(to, current.bytes);
+    if (begin < end) TearPages({}, begin, end, random, &current);
   }
   return current;
 }
@@ -104,11 +137,40 @@ struct SimulatedDisk::Inode {
   void SyncData() {
     durable = ReadCurrent();
     was_truncated = false;
+    growths.clear();
+  }
+
+  void NoteTruncation() {
+    const off_t bytes = Stat().st_size;
+    was_truncated = bytes == 0;
+    std::erase_if(growths, [&](const Growth& growth) { return growth.from >= bytes; });
+    for (Growth& growth : growths) growth.to = std::min(growth.to, bytes);
+  }
+
+  void NoteGrowth(const Growth& growth) {
+    if (growth.from == 0) {  // This also catches O_TRUNC.
+      was_truncated = true;
+      growths.clear();
+    }
+    growths.push_back(growth);
+  }
+
+  // A synchronous write also makes an earlier truncation durable, and the whole of each growth that it reaches.
+  void SyncRange(off_t begin, off_t end) {
+    if (std::exchange(was_truncated, false)) durable = {};
+    durable.bytes = std::max(durable.bytes, end);
+    for (const auto [from, to] : growths) {
+      if (from < end) durable.bytes = std::max(durable.bytes, to);
+    }
+    std::erase_if(growths, [&](const Growth& growth) { return growth.from < end; });
+    durable.chunks.resize(CountChunks(durable.bytes));
+    CopyRange(ReadCurrent(begin, end), begin, end, &durable);
   }
 
   const int descriptor;
   FileContent durable, latest;
   Entries durable_entries;
+  std::vector<Growth> growths;    // Since the last sync.
   bool was_truncated = false;     // Since the last sync.
   bool may_vanish_early = false;  // Its removal can reach the disk before earlier changes of the directory.
 };
@@ -233,11 +295,11 @@ void SimulatedDisk::Apply(const IoEvent& event) {
   const std::shared_ptr<Inode> inode = FindInode(event.path);
   if (inode == nullptr) return;
   if (event.kind == IoEvent::kTruncated) {
-    inode->was_truncated = inode->Stat().st_size == 0;
+    inode->NoteTruncation();
+  } else if (event.kind == IoEvent::kGrown) {
+    inode->NoteGrowth({event.begin, event.end});
   } else if (event.kind == IoEvent::kSyncedWrite) {
-    inode->durable.bytes = std::max(inode->durable.bytes, event.end);
-    inode->durable.chunks.resize(CountChunks(inode->durable.bytes));
-    CopyRange(inode->ReadCurrent(event.begin, event.end), event.begin, event.end, &inode->durable);
+    inode->SyncRange(event.begin, event.end);
   } else if (event.kind == IoEvent::kSync && !inode->durable.is_directory) {
     inode->SyncData();
   } else if (event.kind == IoEvent::kSync) {
@@ -254,7 +316,8 @@ DiskImage SimulatedDisk::MakeImage(Loss loss, std::mt19937_64* random) {
   for (const auto& [path, inode] : has_old_names ? ListDurable() : ListLive("", /*is_recursive=*/true)) {
     if (loss == Loss::kNewNames && inode->may_vanish_early) continue;
     if (loss == Loss::kTornData) {
-      image[path] = TearContent(inode->durable, inode->ReadCurrent(), inode->was_truncated, random);
+      image[path] =
+          TearContent(inode->durable, inode->ReadCurrent(), inode->was_truncated, inode->growths, random);
     } else {
       image[path] = loss == Loss::kNothing ? inode->ReadCurrent() : inode->durable;
     }
@@ -267,8 +330,10 @@ std::vector<DiskImage> SimulatedDisk::MakeImagesWithShortFile() {
   const DiskImage whole = MakeImage(Loss::kNothing, nullptr);
   std::vector<DiskImage> images;
   for (const auto& [path, inode] : ListLive("", /*is_recursive=*/true)) {
-    if (inode->latest.bytes - kLostBytes <= inode->durable.bytes) continue;
-    images.emplace_back(whole)[path].bytes -= kLostBytes;
+    const off_t begin = inode->durable.bytes, end = inode->latest.bytes;
+    if (end - kLostBytes <= begin) continue;
+    const off_t bytes = FindPossibleSize(end - kLostBytes, begin, end, inode->growths);
+    if (bytes < end) images.emplace_back(whole)[path].bytes = bytes;
   }
   return images;
 }

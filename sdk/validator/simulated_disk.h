@@ -3,7 +3,8 @@
 // Tracks what another process has made durable in a directory, and builds the states that a power cut can leave.
 //
 // The model follows POSIX. An fsync of a file makes its bytes durable, but not its name. An fsync of a directory makes its
-// entries durable. The model is more lenient in two ways: msync() syncs all files, and a file that grew has no gaps.
+// entries durable. As on Linux, a size that ftruncate() or fallocate() sets is kept or lost as a whole, and appends reach
+// the disk in pages. The model is more lenient in two ways: msync() syncs all files, and appended bytes have no gaps.
 #pragma once
 
 #include <sys/types.h>

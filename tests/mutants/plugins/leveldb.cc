@@ -152,6 +152,10 @@ class LevelEngine {
     database_.reset();
     env_.reset();
     lock_.Close();
+    if (!is("deletes-its-lock-file")) return;
+    // The node would take db/CURRENT for a store of RocksDB.
+    ::unlink((options_.directory + "/LOCK").c_str());
+    ::rename(path_.c_str(), (options_.directory + "/closed").c_str());
   }
 
   int32_t Write(std::span<const kw_kv_op> ops, kw_error* error) {
