@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "kernel/config/stacks.h"
 #include "keyway/entry_names.hpp"
+#include "keyway/store_marks.hpp"
 #include "layout/disk_files.h"
 #include "layout/engine_files.h"
 #include "layout/work_directories.h"
@@ -42,10 +43,8 @@ bool IsUsedByPlugin(const Config& config, const std::filesystem::path& place) {
 
 // A third-party engine's files are unknown, but its lock file marks the directory. Plugins of other kinds have one too.
 bool MayHoldStore(const Config& config, const std::filesystem::path& directory) {
-  std::error_code code;
   return layout::HoldsShippedStore(directory) ||
-         (std::filesystem::exists(directory / entry_names::kLock, code) &&
-          !IsUsedByPlugin(config, directory));
+         (HasStoreMark(directory) && !IsUsedByPlugin(config, directory));
 }
 
 // Returns the directories in which Keyway may have left a store, a log or an audit log.

@@ -159,6 +159,19 @@ TEST_F(JournalTest, StartsBesideTheEntriesOfTheHost) {
   EXPECT_EQ(Open(), KW_OK) << error_.text;
 }
 
+TEST_F(JournalTest, HoldsTheLockFileUntilItIsClosed) {
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  const int lock = ::open((file().parent_path() / "LOCK").c_str(), O_RDONLY | O_CLOEXEC);
+  ASSERT_GE(lock, 0);
+  EXPECT_NE(::flock(lock, LOCK_EX | LOCK_NB), 0);
+  journal_.Close();
+  EXPECT_EQ(::flock(lock, LOCK_EX | LOCK_NB), 0);
+
+  EXPECT_EQ(Open(), KW_FAILED_PRECONDITION);
+  EXPECT_EQ(error_.detail, uint32_t{KW_DETAIL_DIRECTORY_LOCKED});
+  ::close(lock);
+}
+
 TEST_F(JournalTest, RefusesADirectoryWithFilesOfSomethingElseOrInUse) {
   ASSERT_EQ(Open(), KW_OK) << error_.text;
   Journal other;

@@ -6,6 +6,8 @@
 #include <filesystem>
 #include <thread>
 
+#include "keyway/inner_service.hpp"
+#include "keyway/store_marks.hpp"
 #include "kv_store_workload.h"
 
 namespace keyway::validator {
@@ -116,6 +118,21 @@ PROMISE(KvStore, ReadersSeeWholeBatchesWhileItWrites,
 PROMISE(KvStore, KeepsEverythingOverAStop, "stop: a clean stop also preserves unsynced writes") {
   if ((ProbeStore(engine()).caps & KW_KV_CAP_VOLATILE) != 0) GTEST_SKIP() << "the engine is volatile";
   ExpectWorkloadPasses({.batch_count = 12, .period = 2, .reclaims_until = 0, .sync_interval = 5});
+}
+
+PROMISE(KvStore, LeavesItsLockFile,
+        "the directory keeps the file LOCK, by which a node with [encryption] finds a store in clear text") {
+  if (IsWrapper(engine())) GTEST_SKIP() << "the inner engine owns the directory";
+  ASSERT_EQ(Open(), KW_OK) << store_.error.text;
+  if (Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "the engine is volatile";
+  ASSERT_EQ(store_.Write(Batch().Put(1, "key", "value")), KW_OK) << store_.error.text;
+  ASSERT_EQ(store_.Sync(), KW_OK) << store_.error.text;
+  store_.Stop();
+  if (!fs::exists(directory_) || fs::is_empty(directory_)) GTEST_SKIP() << "the engine has no files in `dir`";
+  // The node also knows the files of LMDB and RocksDB.
+  if (HasStoreMark(directory_) || fs::exists(directory_ + "/data.mdb") || fs::exists(directory_ + "/db/CURRENT")) return;
+  FAIL() << "after stop(), the directory has data but no file LOCK, so an encrypted node would start beside this "
+            "clear text: open the directory with LockedDirectory, and do not delete LOCK";
 }
 
 PROMISE(KvStore, BeginsEmptyWhenItIsVolatile, "VOLATILE: each start() begins empty") {

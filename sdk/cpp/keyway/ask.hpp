@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Asks the kernel and waits for the answer: for API plugins with a thread for each client. Kernel threads never wait.
+// For clients that log in, use client_session.hpp instead.
 //
 //   Asker asker(host, {.kind = KW_CALLER_ANONYMOUS});
 //   const Answer answer = asker.Range({.key = Slice(key)});
@@ -72,6 +73,9 @@ class Asker {
   Asker(const Asker&) = delete;
   Asker& operator=(const Asker&) = delete;
 
+  // The caller of the following requests. Its slices must outlive them.
+  void SetCaller(const kw_caller& caller) { caller_ = caller; }
+
   // `request`: a kw_request, or a struct that begins with one. Its head is filled in here. Answers within the
   // kernel's own time limit.
   template <typename Request>
@@ -127,7 +131,7 @@ class Asker {
 
   const kw_host* const host_;
   const kw_kernel* const kernel_;
-  const kw_caller caller_;
+  kw_caller caller_;
   std::mutex mutex_;  // Guards what follows.
   std::condition_variable answered_;
   std::optional<Answer> answer_;

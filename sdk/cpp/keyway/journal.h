@@ -8,6 +8,8 @@
  * with all behind it. If that was durable before, the file is damaged: DATA_LOSS. The first number is written after each
  * flush, and durable with the next one: after a loss of power it is one flush behind.
  *
+ * The journal holds a lock on DIR/LOCK. The node and its tools recognize a store, and a running member, by that file.
+ *
  * One thread at a time, but kw_journal_bytes(). Functions return KW_OK, or fill `error` and return its code. */
 #ifndef KEYWAY_JOURNAL_H
 #define KEYWAY_JOURNAL_H
@@ -36,6 +38,7 @@ typedef struct kw_journal {
   int directory, file; /* the directory is locked */
   uint64_t bytes;
   char path[4096]; /* of the directory */
+  int lock;        /* the file LOCK; it has a value only while `directory` is open */
 } kw_journal;
 
 typedef struct kw_journal_head {
@@ -126,8 +129,9 @@ static inline int32_t kw_journal_rewrite(kw_journal *journal,
 
 static inline void kw_journal_close(kw_journal *journal) {
   if (journal->file >= 0) close(journal->file);
+  if (journal->directory >= 0 && journal->lock >= 0) close(journal->lock);
   if (journal->directory >= 0) close(journal->directory);
-  journal->file = journal->directory = -1;
+  journal->file = journal->directory = journal->lock = -1;
 }
 
 /* Gives what is there to `records`, up to the first one that is not whole. */
@@ -216,7 +220,7 @@ static inline int kw_journal_make_directory(const char *path) {
 static inline int32_t kw_journal_open(kw_journal *journal, const char *directory, const kw_writer *records,
                                       kw_error *error) {
   int32_t code = KW_OK;
-  journal->file = journal->directory = -1;
+  journal->file = journal->directory = journal->lock = -1;
   journal->bytes = 0;
   snprintf(journal->path, sizeof journal->path, "%s", directory);
   for (char *at = journal->path; *at != '\0'; ++at) { /* Its parents, then itself. */
@@ -229,18 +233,25 @@ static inline int32_t kw_journal_open(kw_journal *journal, const char *directory
   journal->directory = open(journal->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (journal->directory < 0) return kw_journal_fail(journal, error, "open the directory");
   journal->file = openat(journal->directory, "journal", O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+  const char *const in_use = "another process uses this directory";
   const char *fault = NULL;
-  if (flock(journal->directory, LOCK_EX | LOCK_NB) != 0) {
-    fault = "another process uses this directory";
+  if (flock(journal->directory, LOCK_EX | LOCK_NB) != 0) { /* Plugins of earlier SDKs take only this lock. */
+    fault = in_use;
   } else if (journal->file < 0 && kw_journal_finds_others(journal)) {
     fault = "contains files that this plugin did not write; use an empty directory";
   } else {
     (void)kw_journal_close_to_others(journal->directory);
     if (journal->file >= 0) (void)kw_journal_close_to_others(journal->file);
+    journal->lock = openat(journal->directory, "LOCK", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (journal->lock >= 0 && flock(journal->lock, LOCK_EX | LOCK_NB) != 0) fault = in_use;
   }
   if (fault != NULL) {
     snprintf(error->text, sizeof error->text, "%.150s: %s", journal->path, fault);
     code = error->code = KW_FAILED_PRECONDITION;
+    error->detail = KW_DETAIL_NONE;
+    if (fault == in_use) error->detail = KW_DETAIL_DIRECTORY_LOCKED;
+  } else if (journal->lock < 0) {
+    code = kw_journal_fail(journal, error, "open LOCK");
   } else if (journal->file < 0) {
     code = kw_journal_rewrite(journal, NULL, NULL, error);
   } else if (fsync(journal->directory) != 0) { /* A rewrite may have been killed just after its rename. */

@@ -56,7 +56,7 @@ class Journal {
   void Close() { kw_journal_close(&journal_); }
 
  private:
-  kw_journal journal_ = {-1, -1, 0, ""};
+  kw_journal journal_ = {-1, -1, 0, "", -1};
 };
 
 }  // namespace keyway

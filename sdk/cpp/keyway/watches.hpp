@@ -8,13 +8,16 @@
 //   watches.Take([&](void* mine, const kw_event& event) { ... });
 #pragma once
 
+#include <poll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <deque>
 #include <mutex>
 #include <utility>
 
+#include "keyway/error.hpp"
 #include "keyway/kernel.h"
 #include "keyway/log.hpp"
 
@@ -39,6 +42,14 @@ class Watches {
   int event() const { return event_; }
   // Those that have not ended. One ends by itself if the caller may not read the keys any more, for instance.
   size_t open() const { return open_; }
+
+  // Why the kernel last ended a watch. The code is KW_OK if it has ended none.
+  const kw_error& last_end() const { return last_end_; }
+  // Returns when Take() would not block.
+  void Wait() const {
+    pollfd ready = {event_, POLLIN, 0};
+    while (event_ >= 0 && ::poll(&ready, 1, -1) < 0 && errno == EINTR) continue;
+  }
 
   // Of the changes from now on. `ctx` comes back with each. False: this process has no file descriptor left.
   bool Open(kw_slice key, kw_slice end, void* ctx) {
@@ -74,6 +85,9 @@ class Watches {
         for (size_t k = 0; k < batch.event_count; ++k) tell(watch.ctx, *batch.events[k]);
         if (batch.kind == KW_WATCH_EVENTS) kernel_->watch_credit(host_, watch.id, batch.credit_bytes);
         if (batch.kind == KW_WATCH_CANCELED) open_ -= 1;
+        if (batch.kind == KW_WATCH_CANCELED && batch.code != KW_OK) {
+          FailDetail(&last_end_, batch.code, batch.detail, "the node has ended the watch");
+        }
       }
       delivery->release(delivery);
     }
@@ -101,6 +115,7 @@ class Watches {
   int event_ = -1;
   std::deque<Watch> watches_;  // In place: each is the ctx of its watch.
   size_t open_ = 0;
+  kw_error last_end_ = NoError();
   std::mutex mutex_;
   std::deque<kw_delivery*> deliveries_;  // Guarded by mutex_.
 };

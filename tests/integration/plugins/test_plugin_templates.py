@@ -3,9 +3,11 @@
 
 import concurrent.futures
 import contextlib
+import fcntl
 import json
 import os
 import pathlib
+import re
 import resource
 import shutil
 import socket
@@ -17,11 +19,12 @@ import xml.etree.ElementTree as ElementTree
 import pytest
 
 from harness import paths
-from harness.auth import enable_auth
+from harness.auth import enable_auth, log_in
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
 from harness.ctl import ctl_at
 from harness.manual import read_blocks, read_steps
+from harness.observers import audit
 from harness.versions import run_ctl
 
 TEMPLATES = paths.ROOT / "sdk" / "templates"
@@ -208,6 +211,24 @@ def test_a_new_engine_keeps_its_data(start, language):
 
     kept = [f"k{i:02}".encode() for i in range(100) if i != 50]
     assert [pair.key for pair in node.client.prefix(b"k")] == kept
+    with open(node.data_dir / "storage/LOCK") as lock, pytest.raises(BlockingIOError):
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def test_a_new_rust_engine_is_defragmented_while_it_runs(start):
+    node = start("storage", "rust", "[storage]").one
+    journal = node.data_dir / "storage/journal"
+    for _ in range(20):
+        revision = node.client.put(b"key", bytes(100_000)).header.revision
+    wait_until("the store has the values", lambda: journal.stat().st_size > 2_000_000)
+    node.client.KV.Compact(rpc.CompactionRequest(revision=revision, physical=True))
+
+    run_ctl(node.endpoint, "defrag")
+
+    assert journal.stat().st_size < 500_000
+    node.kill()
+    node.start().wait_ready()
+    assert node.client.get(b"key").kvs[0].value == bytes(100_000)
 
 
 @of_kind("storage")
@@ -269,6 +290,116 @@ def test_a_new_api_shares_its_data_with_etcd_clients(start, language):
         assert ask("DEL greeting") == "OK"
         assert ask("GET greeting") == "(none)"
         assert ask("HELLO").startswith("ERROR ")
+
+
+@pytest.mark.parametrize("has_invalid_url", [False, True])
+def test_only_valid_urls_of_the_etcd_api_are_advertised(built, make_cluster, keyway_only, has_invalid_url):
+    node = make_cluster(1, start=False, tls="0").one
+    other = f"127.0.0.1:{free_port()}"
+    dropped = "http://user@host:2379" if has_invalid_url else other
+    line = f'advertise_client_urls = ["{dropped}", "{node.client_url}"]' if has_invalid_url else ""
+    text = re.sub(r"advertise_client_urls = .*", line, node.config())
+    node.config = configured(text, "[[api]]", f'plugin = "{built[("api", "c")]}"\nlisten = "{other}"')
+    node.start().wait_ready()
+
+    def list_urls():
+        return list(node.client.Cluster.MemberList(rpc.MemberListRequest()).members[0].clientURLs)
+
+    assert wait_until("the member has published its URLs", list_urls) == [node.client_url]
+    assert any("client_url_not_advertised" in line and dropped in line for line in node.log().splitlines())
+
+
+class LineClient:
+    """A connection to the API template."""
+
+    def __init__(self, port, stack):
+        connection = stack.enter_context(socket.create_connection(("127.0.0.1", port), 90))
+        self.lines = stack.enter_context(connection.makefile("rw"))
+
+    def read(self):
+        return self.lines.readline().rstrip("\n")
+
+    def ask(self, line):
+        self.lines.write(line + "\n")
+        self.lines.flush()
+        return self.read()
+
+
+@pytest.fixture
+def api_with_logins(start, built, language):
+    """Yields a node with the API template, a directory and an audit log, and a function that connects and logs in."""
+    port = free_port()
+    options = [f'listen = "127.0.0.1:{port}"', "[[auth]]", f'plugin = "{built[("login", "cpp")]}"']
+    options += [f'file = "{TEMPLATES}/login/cpp/users"', 'group_roles = ["admins=a"]', 'login_timeout = "1m"']
+    node = start("api", language, "[[api]]", options="\n".join([*options, *audit()])).one
+    enable_auth(node.client)
+    with contextlib.ExitStack() as stack:
+
+        def connect(*requests):
+            client = LineClient(port, stack)
+            assert [client.ask(request) for request in requests] == ["OK"] * len(requests)
+            return client
+
+        yield node, connect
+
+
+ROOT_USER = "--user=root:of root"
+INVALID_TOKEN = "ERROR etcdserver: invalid auth token"
+
+
+def start_watch(node, client):
+    """Returns once the kernel has created the watch of the key a1, and the client has read all its events."""
+    assert client.ask("WATCH a1") == "OK"
+    run_ctl(node.endpoint, ROOT_USER, "put", "a1", "first")
+    assert client.read() == "PUT first"
+
+
+@pytest.mark.parametrize("language", ["cpp", "rust"])
+def test_a_login_to_a_new_api_ends_with_its_password(api_with_logins):
+    node, connect = api_with_logins
+    anonymous = connect()
+    assert "user name is empty" in anonymous.ask("GET a1")
+    assert "authentication failed" in anonymous.ask("LOGIN alice wrong-secret")
+    assert anonymous.ask("TOKEN wrong-secret") == INVALID_TOKEN
+    assert anonymous.ask("wrong-secret").startswith("ERROR expected")
+    clients = [connect("LOGIN alice of alice"), connect(f"TOKEN {log_in(node, 'alice', 'of alice')}")]
+    for client in clients:
+        assert [client.ask("PUT a2 1"), client.ask("PUT b 1")] == ["OK", "ERROR etcdserver: permission denied"]
+    watcher = connect("LOGIN alice of alice", "WATCH b")
+    assert watcher.read() == "ERROR etcdserver: permission denied"
+    start_watch(node, watcher)
+
+    for command in ("user delete alice", "user add alice:new", "user grant-role alice root", "put a1 second"):
+        run_ctl(node.endpoint, ROOT_USER, *command.split())
+
+    assert [client.ask("PUT b 1") for client in clients] == [INVALID_TOKEN] * 2
+    assert watcher.read().startswith("ERROR ")
+    assert [watcher.ask("LOGIN alice new"), watcher.ask("PUT b 1"), watcher.ask("WATCH b")] == ["OK"] * 3
+    assert node.stop() == 0
+    text = (node.data_dir / "observer/audit.log").read_text()
+    records = [json.loads(line) for line in text.splitlines()]
+    logins = [(record.get("subject"), record["code"]) for record in records if record["kind"] == "login"]
+    assert logins[:3] == [("alice", "INVALID_ARGUMENT"), (None, "UNAUTHENTICATED"), ("alice", "OK")]
+    assert [record["subject"] for record in records if record["kind"] == "refused"] == ["unknown command"]
+    assert "wrong-secret" not in text
+
+
+@pytest.mark.parametrize("language", ["cpp", "rust"])
+def test_a_login_to_a_new_api_ends_with_its_rule(api_with_logins):
+    node, connect = api_with_logins
+    client, watcher = (connect("LOGIN ada password-of-ada") for _ in range(2))
+    assert client.ask("PUT a2 1") == "OK"
+    start_watch(node, watcher)
+
+    run_ctl(node.endpoint, ROOT_USER, "settings", "set", "my-login.group_roles", '["ops=a"]')
+
+    wait_until("the client loses its role", lambda: client.ask("PUT a2 1") == INVALID_TOKEN)
+
+    def has_watch_ended():
+        run_ctl(node.endpoint, ROOT_USER, "put", "a1", "later")
+        return watcher.read() == INVALID_TOKEN
+
+    wait_until("the watch ends", has_watch_ended)
 
 
 @of_kind("api")

@@ -208,6 +208,9 @@ def test_clear_text_that_would_stay_behind_stops_the_start(make_node):
     (third_party / "LOCK").touch()
     assert f"hold old data in clear text: {third_party}." in start_and_fail(node, 1)
     (third_party / "LOCK").unlink()  # An operator's own directory does not stop the start.
+    (third_party / "journal").write_bytes(bytes(12) + b"KWJ1")  # Earlier SDKs created no lock file.
+    assert f"hold old data in clear text: {third_party}." in start_and_fail(node, 1)
+    (third_party / "journal").write_text("The operator's own journal.")
     notes = node.data_dir / "storage/notes.txt"
     notes.write_text("of the operator")
     assert "Move this file elsewhere" in start_and_fail(node, 1)

@@ -6,12 +6,14 @@
 //! CRC-32C of what follows, u32 length, the bytes; little-endian. After a crash, a record that is not whole ends the
 //! file, and is cut off with all behind it. If that was durable before, the file is damaged: `DataLoss`. The first
 //! number is written after each flush, and durable with the next one. (`keyway/journal.h` writes the same.)
+use crate::directory::{geteuid, lock_file, LockedDirectory};
 use crate::{Code, Error, Result};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::io::AsRawFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const MAGIC: u32 = 0x314a_574b; // "KWJ1"
 const HEAD_BYTES: u64 = 16;
@@ -19,17 +21,15 @@ const HEAD_BYTES: u64 = 16;
 /// See the module. Used by one thread at a time.
 pub struct Journal {
     path: PathBuf, // Of the directory.
-    _lock: File,
+    _locks: (Arc<LockedDirectory>, Arc<File>),
     file: File,
     bytes: u64,
+    is_lost: bool, // The name of the file may not be durable, so no sync can succeed.
 }
 
 extern "C" {
-    fn flock(fd: i32, operation: i32) -> i32;
-    fn geteuid() -> u32;
     fn posix_fadvise(fd: i32, offset: i64, bytes: i64, advice: i32) -> i32;
 }
-const LOCK_EX_NB: i32 = 6;
 const FADV_DONTNEED: i32 = 4;
 
 impl Journal {
@@ -38,42 +38,29 @@ impl Journal {
     /// refused if they belong to one.
     pub fn open(path: impl AsRef<Path>, replay: impl FnMut(&[u8])) -> Result<Journal> {
         let path = path.as_ref().to_owned();
-        let refuse = |why| Err(Error::new(Code::FailedPrecondition, format!("{}: {why}", path.display())));
         let failed = |error| at(&path, error);
-        make_directories(&path).map_err(failed)?;
-        let lock = File::open(&path).map_err(failed)?;
-        // SAFETY: the file is open.
-        if unsafe { flock(lock.as_raw_fd(), LOCK_EX_NB) } != 0 {
-            return refuse("another process uses this directory");
-        }
+        let directory = Arc::new(LockedDirectory::open(&path, &["journal", "journal.new"])?);
+        let handle = Arc::new(File::open(&path).map_err(failed)?);
+        lock_file(&handle, &path)?; // Plugins of earlier SDKs take only this lock.
+        close_to_others(&handle, &path)?; // After this, nobody else can change what the names mean.
         let name = path.join("journal");
-        match fs::symlink_metadata(&name) {
-            Ok(_) => {
-                close_to_others(&lock, &path)?; // First: then nobody changes what the name means.
-                if name.is_symlink() {
-                    return refuse("the journal is a symbolic link: replace it with the file");
-                }
-                let file = OpenOptions::new().read(true).write(true).open(&name).map_err(failed)?;
+        if name.is_symlink() {
+            let text = format!("{}: the journal is a symbolic link: replace it with the file", path.display());
+            return Err(Error::new(Code::FailedPrecondition, text));
+        }
+        let with_file =
+            |file| Journal { path: path.clone(), _locks: (directory, handle), file, bytes: HEAD_BYTES, is_lost: false };
+        match OpenOptions::new().read(true).write(true).open(&name) {
+            Ok(file) => {
                 close_to_others(&file, &name)?;
-                lock.sync_all().map_err(failed)?; // A rewrite may have been killed just after its rename.
-                Journal { path, _lock: lock, file, bytes: 0 }.replayed(replay)
+                Journal { bytes: 0, ..with_file(file) }.replayed(replay)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                for entry in fs::read_dir(&path).map_err(failed)? {
-                    // The host creates LOCK before a restore, and moves the data of a removed member to removed-N.
-                    let name = entry.map_err(failed)?.file_name().to_string_lossy().into_owned();
-                    if !["journal.new", "lost+found", "LOCK"].contains(&name.as_str()) && !name.starts_with("removed-")
-                    {
-                        return refuse("contains unrelated files: use an empty directory");
-                    }
-                }
-                close_to_others(&lock, &path)?;
-                let file = new_file(&path).map_err(failed)?;
-                let mut journal = Journal { path, _lock: lock, file, bytes: HEAD_BYTES };
-                journal.install().map_err(|error| at(&journal.path, error))?;
+                let journal = with_file(new_file(&path).map_err(failed)?);
+                journal.install().and_then(|()| journal.sync_directory()).map_err(failed)?;
                 Ok(journal)
             }
-            Err(error) => Err(at(&path, error)),
+            Err(error) => Err(failed(error)),
         }
     }
 
@@ -91,21 +78,29 @@ impl Journal {
     /// When it returns, all that was appended survives a loss of power. After an error nobody knows what is on the
     /// disk.
     pub fn sync(&mut self) -> Result<()> {
+        if self.is_lost {
+            let text = format!("{}: cannot sync the directory after a rewrite: check the disk", self.path.display());
+            return Err(Error::new(Code::DataLoss, text));
+        }
         let synced = self.file.sync_data().and_then(|()| self.write_head());
         synced.map_err(|error| at(&self.path, error))
     }
 
     /// Puts a journal of the records that `fill` appends into the place of this one, durably and in one step: for
-    /// when most of it is out of date.
+    /// when most of it is out of date. After an error, either the journal stays usable or the next sync fails.
     pub fn rewrite(&mut self, fill: impl FnOnce(&mut Journal) -> Result<()>) -> Result<()> {
-        let failed = |error| at(&self.path, error);
-        let lock = self._lock.try_clone().map_err(failed)?;
-        let file = new_file(&self.path).map_err(failed)?;
-        let mut next = Journal { path: self.path.clone(), _lock: lock, file, bytes: HEAD_BYTES };
-        fill(&mut next)?;
-        next.install().map_err(failed)?;
+        let path = self.path.clone();
+        let failed = |error| at(&path, error);
+        let file = new_file(&path).map_err(failed)?;
+        let mut next = Journal { path: path.clone(), _locks: self._locks.clone(), file, bytes: HEAD_BYTES, ..*self };
+        if let Err(error) = fill(&mut next).and_then(|()| next.install().map_err(failed)) {
+            let _ = fs::remove_file(path.join("journal.new")); // It may have filled the disk.
+            return Err(error);
+        }
         *self = next;
-        Ok(())
+        let synced = self.sync_directory();
+        self.is_lost |= synced.is_err();
+        synced.map_err(failed)
     }
 
     /// Of the file.
@@ -113,10 +108,13 @@ impl Journal {
         self.bytes
     }
 
-    fn install(&mut self) -> io::Result<()> {
+    fn install(&self) -> io::Result<()> {
         self.write_head()?;
         self.file.sync_all()?;
-        fs::rename(self.path.join("journal.new"), self.path.join("journal"))?;
+        fs::rename(self.path.join("journal.new"), self.path.join("journal"))
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
         File::open(&self.path)?.sync_all()
     }
 
@@ -182,13 +180,6 @@ impl Journal {
         self.bytes = bytes;
         Ok((u64::from_le_bytes(durable), file_bytes))
     }
-}
-
-/// Creates `path` and its missing parents durably.
-fn make_directories(path: &Path) -> io::Result<()> {
-    let missing: Vec<_> = path.ancestors().filter(|part| !part.as_os_str().is_empty() && !part.exists()).collect();
-    fs::create_dir_all(path)?;
-    missing.iter().try_for_each(|part| File::open(part.join(".."))?.sync_all())
 }
 
 fn new_file(directory: &Path) -> io::Result<File> {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The kernel, for `api` plugins: reads and writes on the replicated state. Requests of other kinds go through
-//! [`Kernel::call`], watches through the raw layer.
+//! [`Kernel::call`], and [`Session`](crate::session::Session) adds logins and watches.
 use crate::host::needs;
 use crate::sys::*;
 use crate::{array, bytes, slice, Code, Error, Host, Result};
@@ -27,13 +27,34 @@ struct Pending {
 // SAFETY: who waits for a request takes it out before it is gone.
 unsafe impl Send for Pending {}
 
+impl Pending {
+    fn check_running(&self) -> Result<()> {
+        if self.is_over {
+            return Err(Error::new(Code::Unavailable, "the plugin is stopping"));
+        }
+        Ok(())
+    }
+}
+
 /// Who asks: each request says it, since the kernel decides what he may do.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Caller<'a> {
-    /// The user that somebody has shown to be, by `keyway.identity/1`. None: nobody knows who.
+    /// The name of a stored user, or None for an anonymous client. The kernel trusts it, even after the user's password
+    /// has changed, so use a [`Session`](crate::session::Session) for clients that log in.
     pub user: Option<&'a str>,
     /// Where he is, "10.0.0.7:40312"; for records.
     pub address: &'a str,
+}
+
+impl Caller<'_> {
+    fn raw(&self) -> kw_caller {
+        kw_caller {
+            kind: if self.user.is_some() { KW_CALLER_USER } else { KW_CALLER_ANONYMOUS },
+            name: slice(self.user.unwrap_or("").as_bytes()),
+            address: slice(self.address.as_bytes()),
+            ..kw_caller::ZERO
+        }
+    }
 }
 
 /// What to read: one key, or a range of them.
@@ -57,6 +78,18 @@ impl Kernel {
         Kernel(Arc::new(Asked { host, table, pending: Mutex::default() }))
     }
 
+    pub(crate) fn host(&self) -> Host {
+        self.0.host
+    }
+
+    pub(crate) fn table(&self) -> &'static kw_kernel {
+        self.0.table
+    }
+
+    pub(crate) fn check_running(&self) -> Result<()> {
+        self.0.pending.lock().unwrap().check_running()
+    }
+
     /// Ends what waits, and all that is asked later. To be called when the plugin is dropped, before it waits for the
     /// threads that ask: without a leader an answer may take seconds.
     pub fn end(&self) {
@@ -70,7 +103,12 @@ impl Kernel {
 
     /// A linearizable read. The records are in [`Reply::records`].
     pub fn range(&self, caller: Caller<'_>, range: Range<'_>) -> Result<Reply> {
-        let mut request = kw_range_request { req: request_of(KW_REQ_RANGE, caller), ..kw_range_request::ZERO };
+        self.range_as(caller.raw(), range)
+    }
+
+    pub(crate) fn range_as(&self, caller: kw_caller, range: Range<'_>) -> Result<Reply> {
+        let req = kw_request { kind: KW_REQ_RANGE as u16, caller, ..kw_request::ZERO };
+        let mut request = kw_range_request { req, ..kw_range_request::ZERO };
         request.range.key = slice(range.key);
         request.range.end = slice(range.end);
         request.range.revision = range.revision;
@@ -81,17 +119,17 @@ impl Kernel {
 
     /// Writes one key. `lease`: it ends with that; 0: never.
     pub fn put(&self, caller: Caller<'_>, key: &[u8], value: &[u8], lease: i64) -> Result<Reply> {
-        self.one_op(caller, kw_op { kind: KW_OP_PUT, key: slice(key), value: slice(value), lease, ..kw_op::ZERO })
+        self.one_op(caller.raw(), kw_op { kind: KW_OP_PUT, key: slice(key), value: slice(value), lease, ..kw_op::ZERO })
     }
 
     /// Deletes a key, or a range as in [`Range`]. How many there were is in [`Reply::count`].
     pub fn delete(&self, caller: Caller<'_>, key: &[u8], end: &[u8]) -> Result<Reply> {
-        self.one_op(caller, kw_op { kind: KW_OP_DELETE, key: slice(key), end: slice(end), ..kw_op::ZERO })
+        self.one_op(caller.raw(), kw_op { kind: KW_OP_DELETE, key: slice(key), end: slice(end), ..kw_op::ZERO })
     }
 
-    fn one_op(&self, caller: Caller<'_>, op: kw_op) -> Result<Reply> {
+    pub(crate) fn one_op(&self, caller: kw_caller, op: kw_op) -> Result<Reply> {
         let txn = kw_txn { then_ops: &op, then_count: 1, ..kw_txn::ZERO };
-        let req = request_of(KW_REQ_TXN, caller);
+        let req = kw_request { kind: KW_REQ_TXN as u16, caller, ..kw_request::ZERO };
         let mut request = kw_txn_request { req, txn_flags: KW_TXN_PLAIN as u64, txn, ..kw_txn_request::ZERO };
         // SAFETY: the struct is that of the kind.
         unsafe { self.call(&mut request) }
@@ -105,9 +143,7 @@ impl Kernel {
         let (sender, receiver) = channel::<Result<Reply>>();
         let raw = (request as *mut T).cast::<kw_request>();
         let mut pending = self.0.pending.lock().unwrap();
-        if pending.is_over {
-            return Err(Error::new(Code::Unavailable, "the plugin is stopping"));
-        }
+        pending.check_running()?;
         pending.requests.push(raw);
         drop(pending);
         // SAFETY: each request begins with a kw_request. It stays until done() has sent the answer.
@@ -126,13 +162,7 @@ impl Kernel {
 
 /// The head of a request of the raw layer. What `caller` borrows must outlive it.
 pub fn request_of(kind: u32, caller: Caller<'_>) -> kw_request {
-    let caller = kw_caller {
-        kind: if caller.user.is_some() { KW_CALLER_USER } else { KW_CALLER_ANONYMOUS },
-        name: slice(caller.user.unwrap_or("").as_bytes()),
-        address: slice(caller.address.as_bytes()),
-        ..kw_caller::ZERO
-    };
-    kw_request { kind: kind as u16, caller, ..kw_request::ZERO }
+    kw_request { kind: kind as u16, caller: caller.raw(), ..kw_request::ZERO }
 }
 
 /// `[core]` Only hands over.

@@ -3,13 +3,17 @@
 //!
 //! The node keeps its log until [`KvStore::sync`] has returned, so a write need not be durable. But after a crash the
 //! store must come back as of *some* whole batch at or after the last sync, never with a part of one.
+use crate::directory::name_path;
 use crate::error::guard;
-use crate::plugin::{open_count, running};
+use crate::plugin::{open_count, running, start_job};
 use crate::sys::*;
-use crate::{array, bytes, slice, Plugin, Result};
+use crate::{array, bytes, slice, Code, Error, Plugin, Result};
 use std::borrow::Cow;
-use std::ffi::c_void;
+use std::ffi::{c_void, CStr, OsStr};
 use std::marker::PhantomData;
+use std::os::raw::c_char;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 
 #[doc(hidden)]
@@ -31,6 +35,10 @@ pub trait KvStore: Plugin {
     const IS_VOLATILE: bool = false;
     /// Whether reads verify checksums. Without them, only the kernel's own checksums detect damaged data.
     const HAS_CHECKSUMS: bool = true;
+    /// Whether it implements [`KvStore::reclaim`]. Otherwise `keywayctl defrag` fails on a running member.
+    const CAN_RECLAIM: bool = false;
+    /// Whether it implements [`KvStore::checkpoint`].
+    const CAN_CHECKPOINT: bool = false;
 
     /// `[store]` Makes all changes in order, or none. `ResourceExhausted`: the disk is full; `DataLoss`: it is
     /// damaged.
@@ -41,6 +49,16 @@ pub trait KvStore: Plugin {
     fn view(&self) -> Result<Self::View>;
     /// `[any]` Bytes on disk, and how many of them are in use.
     fn stats(&self) -> Result<Stats>;
+
+    /// Returns unused disk space to the file system. It runs on a thread of its own beside the other functions, and may
+    /// block. The plugin is dropped only after it has returned. The node keeps using the store after an error.
+    fn reclaim(&self) -> Result<()> {
+        Err(Error::new(Code::Unimplemented, "this engine does not implement reclaim"))
+    }
+    /// Writes a copy that the engine can open into `directory`, which exists and is empty. It runs like `reclaim`.
+    fn checkpoint(&self, _directory: &Path) -> Result<()> {
+        Err(Error::new(Code::Unimplemented, "this engine does not implement checkpoint"))
+    }
 }
 
 /// A pair of a key and its value. What a view holds anyway is borrowed (`Cow::Borrowed`), and costs no copy.
@@ -131,7 +149,10 @@ struct Thunks<P>(PhantomData<P>);
 impl<P: KvStore> Thunks<P> {
     const TABLE: &'static kw_kv_store = &kw_kv_store {
         size: std::mem::size_of::<kw_kv_store>() as u32,
-        caps: (P::IS_VOLATILE as u32 * KW_KV_CAP_VOLATILE) | (!P::HAS_CHECKSUMS as u32 * KW_KV_CAP_NO_CHECKSUMS),
+        caps: (P::IS_VOLATILE as u32 * KW_KV_CAP_VOLATILE)
+            | (!P::HAS_CHECKSUMS as u32 * KW_KV_CAP_NO_CHECKSUMS)
+            | (P::CAN_RECLAIM as u32 * KW_KV_CAP_RECLAIM)
+            | (P::CAN_CHECKPOINT as u32 * KW_KV_CAP_CHECKPOINT),
         key_bytes_max: P::KEY_BYTES_MAX,
         value_bytes_max: P::VALUE_BYTES_MAX,
         write: Some(Self::write),
@@ -143,6 +164,8 @@ impl<P: KvStore> Thunks<P> {
         cursor_next: Some(Self::cursor_next),
         cursor_close: Some(Self::cursor_close),
         stats: Some(Self::stats),
+        checkpoint: if P::CAN_CHECKPOINT { Some(Self::checkpoint) } else { None },
+        reclaim: if P::CAN_RECLAIM { Some(Self::reclaim) } else { None },
         ..kw_kv_store::ZERO
     };
 
@@ -265,6 +288,23 @@ impl<P: KvStore> Thunks<P> {
                 Ok(())
             });
         }
+    }
+    unsafe extern "C" fn reclaim(plugin: *mut kw_plugin, completion: *mut kw_completion) -> i32 {
+        // SAFETY: the host passes its instance, and keeps the completion until it has fired.
+        unsafe { start_job(plugin, completion, <P as KvStore>::reclaim) }
+    }
+    unsafe extern "C" fn checkpoint(plugin: *mut kw_plugin, dir: *const c_char, completion: *mut kw_completion) -> i32 {
+        // SAFETY: as above, and `dir` is a text that lives during the call.
+        let directory = Path::new(OsStr::from_bytes(unsafe { CStr::from_ptr(dir) }.to_bytes())).to_owned();
+        let job = move |store: &P| {
+            if directory.read_dir().map_err(|error| name_path(&directory, error))?.next().is_some() {
+                let text = format!("{}: a checkpoint needs an empty directory", directory.display());
+                return Err(Error::new(Code::FailedPrecondition, text));
+            }
+            store.checkpoint(&directory)
+        };
+        // SAFETY: as above.
+        unsafe { start_job(plugin, completion, job) }
     }
     unsafe extern "C" fn stats(plugin: *mut kw_plugin, out: *mut kw_kv_stats, error: *mut kw_error) -> i32 {
         // SAFETY: as above.

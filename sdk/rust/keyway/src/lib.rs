@@ -12,7 +12,7 @@
 //! | `observer` | [`observer::Observer`] | the node's metrics in somebody's format |
 //! | `request_observer` | [`request_observer::RequestObserver`] | is told of each request |
 //! | `admission` | [`admission::Admission`] | an access policy |
-//! | `api` | [`api::Api`] | a protocol for clients; [`kernel::Kernel`] answers |
+//! | `api` | [`api::Api`] | a protocol for clients; [`session::Session`] serves each of them |
 //!
 //! A `kv_store` or `log_store` can also wrap another one: see [`wrapper`]. Options can change while a plugin runs: see
 //! [`live`].
@@ -30,6 +30,7 @@
 pub mod admission;
 pub mod api;
 pub mod authenticator;
+pub mod directory;
 mod error;
 pub mod host;
 pub mod journal;
@@ -43,9 +44,11 @@ mod options;
 mod plugin;
 pub mod request_observer;
 mod server;
+pub mod session;
 #[rustfmt::skip]
 pub mod sys;
 pub mod transport;
+mod watch;
 mod worker;
 pub mod wrapper;
 

@@ -5,10 +5,12 @@
 use crate::error::{catch, guard, remember_places_of_panics};
 use crate::sys::*;
 use crate::wrapper::{Inner, OuterTable};
-use crate::{Code, Error, Faults, Host, Options, Result};
+use crate::{Code, Completion, Error, Faults, Host, Options, Result};
 use std::ffi::{c_void, CStr};
 use std::os::raw::c_char;
 use std::sync::atomic::AtomicU64;
+use std::sync::Mutex;
+use std::thread::JoinHandle;
 
 /// A plugin that runs. It is made by `start` and dropped when the node stops it: what it owns ends with it, so that
 /// files are closed and threads joined by their own `Drop` (a [`Worker`](crate::Worker) does that).
@@ -42,7 +44,8 @@ pub struct Instance<P> {
     host: Host,
     options: Options,
     running: Option<P>,
-    open_count: AtomicU64, // Of the views of a store.
+    open_count: AtomicU64,            // Of the views of a store.
+    jobs: Mutex<Vec<JoinHandle<()>>>, // They borrow `running`.
 }
 
 impl<P: Interfaces> Instance<P> {
@@ -69,7 +72,8 @@ impl<P: Interfaces> Instance<P> {
                 let options = Options::read(crate::array(items, item_count));
                 let (host, open_count) = (Host::new(host), AtomicU64::new(0));
                 let (inner, outer_table) = (std::ptr::null(), None);
-                let instance = Self { raw, inner, outer_table, host, options, running: None, open_count };
+                let jobs = Mutex::default();
+                let instance = Self { raw, inner, outer_table, host, options, running: None, open_count, jobs };
                 *out = Box::into_raw(Box::new(instance)).cast();
                 Ok(())
             })
@@ -108,7 +112,11 @@ impl<P: Interfaces> Instance<P> {
     }
 
     unsafe extern "C" fn stop(plugin: *mut kw_plugin) {
-        // SAFETY: the host has ended its other calls, and begins none.
+        // SAFETY: the host has ended its other calls, and begins none. After the jobs, nothing borrows the instance.
+        let jobs = std::mem::take(&mut *unsafe { &(*plugin.cast::<Self>()).jobs }.lock().unwrap());
+        for job in jobs {
+            let _ = job.join();
+        }
         let instance = unsafe { &mut *plugin.cast::<Self>() };
         let _ = catch(|| {
             instance.running = None;
@@ -133,6 +141,26 @@ pub(crate) unsafe fn running<'a, P: 'a>(plugin: *mut kw_plugin) -> Result<&'a P>
     // SAFETY: the host calls functions of a plugin with what its create() gave, between start() and stop().
     let instance = unsafe { &*plugin.cast::<Instance<P>>() };
     instance.running.as_ref().ok_or_else(|| Error::new(Code::FailedPrecondition, "the plugin is not running"))
+}
+
+/// Runs a long call on a thread of its own, which `stop` joins. Returns the code for the host.
+pub(crate) unsafe fn start_job<P: Plugin>(
+    plugin: *mut kw_plugin,
+    completion: *mut kw_completion,
+    job: impl FnOnce(&P) -> Result<()> + Send + 'static,
+) -> i32 {
+    let completion = Completion::new(completion);
+    // SAFETY: as above. The plugin outlives the thread.
+    let (running, jobs) = unsafe { (running::<P>(plugin), &(*plugin.cast::<Instance<P>>()).jobs) };
+    let work = move || completion.end(catch(|| job(running?)));
+    // If the thread cannot start, dropping the completion fails the call.
+    let started = std::thread::Builder::new().name("maintenance".into()).spawn(work);
+    let mut jobs = jobs.lock().unwrap();
+    while let Some(ended) = jobs.iter().position(JoinHandle::is_finished) {
+        let _ = jobs.swap_remove(ended).join();
+    }
+    jobs.extend(started);
+    KW_PENDING
 }
 
 /// The plugin that a running wrapper wraps.

@@ -144,7 +144,7 @@ impl OuterTable {
             table.caps |= inner.store.caps & (KW_KV_CAP_VOLATILE | KW_KV_CAP_RECLAIM | KW_KV_CAP_NO_CHECKSUMS);
             table.key_bytes_max = table.key_bytes_max.min(inner.store.key_bytes_max);
             table.value_bytes_max = table.value_bytes_max.min(inner.store.value_bytes_max);
-            table.reclaim = Some(forward!(store.reclaim(completion: *mut kw_completion)));
+            table.reclaim = table.reclaim.or(Some(forward!(store.reclaim(completion: *mut kw_completion))));
             return Some(OuterTable::Store(table));
         }
         // SAFETY: as above.

@@ -9,6 +9,7 @@ use keyway::{Host, Options, Plugin, Result};
 use std::borrow::Cow;
 use std::collections::{btree_map, BTreeMap};
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
@@ -89,6 +90,17 @@ fn decode<'a>(record: &mut &'a [u8]) -> Option<Change<'a>> {
     })
 }
 
+fn append_all(tables: &Tables, journal: &mut Journal) -> Result<()> {
+    for (table, pairs) in tables.tables.iter().enumerate() {
+        for (key, value) in pairs.iter() {
+            let mut record = Vec::new();
+            encode(Change::Put { table, key, value }, &mut record);
+            journal.append(&record)?;
+        }
+    }
+    Ok(())
+}
+
 // ---- the plugin
 
 impl Plugin for Store {
@@ -105,6 +117,8 @@ impl Plugin for Store {
 
 impl KvStore for Store {
     type View = Tables;
+    const CAN_RECLAIM: bool = true;
+    const CAN_CHECKPOINT: bool = true;
 
     fn write(&self, changes: Changes) -> Result<()> {
         let mut record = Vec::new();
@@ -117,23 +131,24 @@ impl KvStore for Store {
         Ok(())
     }
     fn sync(&self) -> Result<()> {
-        let now = self.now.lock().unwrap().clone();
-        let mut journal = self.journal.lock().unwrap();
-        if journal.bytes() < 2 * now.bytes + WASTE_BYTES_MAX {
-            return journal.sync();
+        let live_bytes = self.now.lock().unwrap().bytes;
+        if self.disk_bytes.load(Relaxed) >= 2 * live_bytes + WASTE_BYTES_MAX {
+            self.reclaim()?;
         }
-        journal.rewrite(|next| {
-            for (table, pairs) in now.tables.iter().enumerate() {
-                for (key, value) in pairs.iter() {
-                    let mut record = Vec::new();
-                    encode(Change::Put { table, key, value }, &mut record);
-                    next.append(&record)?;
-                }
-            }
-            Ok(())
-        })?;
+        self.journal.lock().unwrap().sync()
+    }
+    /// Writes wait meanwhile. An engine for large stores should reclaim in steps.
+    fn reclaim(&self) -> Result<()> {
+        let mut journal = self.journal.lock().unwrap();
+        let now = self.view()?;
+        let rewritten = journal.rewrite(|next| append_all(&now, next));
         self.disk_bytes.store(journal.bytes(), Relaxed);
-        Ok(())
+        rewritten
+    }
+    fn checkpoint(&self, directory: &Path) -> Result<()> {
+        let mut copy = Journal::open(directory, |_| ())?;
+        append_all(&self.view()?, &mut copy)?;
+        copy.sync()
     }
     fn view(&self) -> Result<Tables> {
         Ok(self.now.lock().unwrap().clone())
