@@ -137,7 +137,9 @@ def test_the_writes_and_users_that_are_only_in_the_wal_are_applied(make_etcd, tm
     node.client.Auth.AuthEnable(rpc.AuthEnableRequest())
     token = auth.log_in(node, "alice", "alice's")
     assert "permission denied" in auth.refusal(auth.put, node, token, b"other")
-    node.client.Auth.AuthDisable(rpc.AuthDisableRequest(), metadata=[("token", auth.log_in(node, "root", "root's"))])
+    node.client.Auth.AuthDisable(
+        rpc.AuthDisableRequest(), metadata=[("token", auth.log_in(node, "root", "root's"))]
+    )
     node.kill()
     shutil.copy(tmp_path / "db", node.data_dir / "member/snap")  # As if the database had never been flushed.
 

@@ -80,7 +80,9 @@ def test_a_git_tag_is_built_reproducibly_and_its_move_is_noticed(project, tmp_pa
     assert commit in next(one for one in packages if one["name"] == "plugin-my-metrics")["sourceInfo"]
 
     with open(project / "CMakeLists.txt", "a") as file:
-        file.write(f'file(TOUCH "{tmp_path}/ran")\nmessage(FATAL_ERROR "a broken build in ${{CMAKE_SOURCE_DIR}}")\n')
+        file.write(
+            f'file(TOUCH "{tmp_path}/ran")\nmessage(FATAL_ERROR "a broken build in ${{CMAKE_SOURCE_DIR}}")\n'
+        )
     moved = commit_and_tag(project)
     code, text = run(tmp_path, "keywayctl", "dist", "build", "dist.toml", "--locked")
     assert code == 1
@@ -89,7 +91,9 @@ def test_a_git_tag_is_built_reproducibly_and_its_move_is_noticed(project, tmp_pa
     code, text = run(tmp_path, "keywayctl", "dist", "build", "dist.toml")
     assert code == 1
     assert "a broken build" in text
-    assert f"{tmp_path}/cache/keyway/sources/builds/" in text  # Any user could put files above a project in /tmp.
+    assert (
+        f"{tmp_path}/cache/keyway/sources/builds/" in text
+    )  # Any user could put files above a project in /tmp.
 
 
 @pytest.mark.slow
