@@ -5,7 +5,7 @@ keyway_plugin(NAME log-segmented
   LIBS keyway_layout keyway_release)
 
 keyway_test(NAME log_segmented_test DISK LONG log_store_test.cc
-  SOURCES checkpoint_test.cc log_store_test.cc recovery_test.cc plugin_test.cc
+  SOURCES checkpoint_test.cc log_store_test.cc recovery_test.cc plugin_test.cc segment_sizer_test.cc
   LIBS log-segmented_static)
 if(KEYWAY_TESTS)
   add_executable(log_bench EXCLUDE_FROM_ALL testing/log_bench.cc)

@@ -13,6 +13,7 @@
 #include <deque>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <span>
 #include <string>
 #include <thread>
@@ -24,6 +25,7 @@
 #include "recovery.h"
 #include "salvage.h"
 #include "segment_pool.h"
+#include "segment_sizer.h"
 
 namespace keyway::log_segmented {
 
@@ -35,7 +37,7 @@ inline constexpr uint64_t kSectorBytes = 512;           // What a disk may lose 
 
 struct Options {
   std::string directory;
-  uint64_t segment_bytes = 64 << 20;
+  uint64_t segment_bytes = 64 << 20;  // The size of a busy log's segments.
   SegmentIds ids = RandomSegmentId;
   // Else the owner drives the log with BeginFlush(), EndFlush(), Mark() and MakeSegments(), from one
   // thread: for a simulator.
@@ -138,6 +140,7 @@ class LogStore {
   } metrics_;
   std::unique_ptr<FileLock> lock_;
   std::unique_ptr<SegmentPool> pool_;
+  std::optional<SegmentSizer> sizer_;  // [log]
   std::unique_ptr<Salvage> maybe_salvage_;  // Between FindSalvage and Rebuild.
   struct {
     std::vector<uint8_t> bytes;   // [flusher] The last one that was taken, and is not written yet,

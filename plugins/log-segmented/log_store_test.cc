@@ -240,6 +240,25 @@ TEST(SegmentPool, LogThatWaitsForASegmentGetsItAfterTwoFlushes) {
   EXPECT_EQ(third->header.file_bytes, 8u << 20);
 }
 
+TEST(SegmentPool, DroppedSegmentsOfAnEarlierSizeAreRemoved) {
+  MemoryFileSystem disk;
+  SegmentPool pool(disk, {"/log", 2 * kSegmentBytesMin, RandomSegmentId, false}, 1, nullptr, Logger());
+  SegmentRef first, second, third;
+  ASSERT_TRUE(pool.Take(5000, &first).ok());
+  pool.RunOnce();
+  pool.Retire({std::exchange(first, nullptr)});
+  pool.RunOnce();
+  EXPECT_EQ(disk.Paths().size(), 2u);
+
+  pool.Resize(kSegmentBytesMin);
+  pool.RunOnce();
+
+  EXPECT_EQ(disk.Paths().size(), 1u);
+  ASSERT_TRUE(pool.Take(5000, &second).ok());
+  ASSERT_TRUE(pool.Take(5000, &third).ok());
+  EXPECT_EQ(third->header.file_bytes, kSegmentBytesMin);
+}
+
 TEST(SegmentPool, LogThatBeginsToWaitEndsTheFilling) {
   MemoryFileSystem disk;
   FlushCount flushes(&disk);

@@ -122,6 +122,13 @@ Status SegmentPool::Take(uint64_t file_bytes_min, SegmentRef* segment) {
   return {};
 }
 
+void SegmentPool::Resize(uint64_t segment_bytes) {
+  std::lock_guard lock(mutex_);
+  if (std::exchange(segment_bytes_, segment_bytes) == segment_bytes) return;
+  std::ranges::move(std::exchange(reserve_, {}), std::back_inserter(retired_));
+  work_.notify_all();
+}
+
 void SegmentPool::Retire(std::vector<SegmentRef> segments) {
   if (segments.empty()) return;
   std::lock_guard lock(mutex_);
@@ -166,8 +173,8 @@ bool SegmentPool::HasWork() const {
 // Of the next segment, as of now.
 FillGoal SegmentPool::Goal() const {
   if (stopping_) return {kSegmentBytesMin, true};
-  if (asked_bytes_ == 0) return {options_.segment_bytes, false};
-  return {std::max(asked_bytes_, std::min(options_.segment_bytes, kUrgentSegmentBytes)), true};
+  if (asked_bytes_ == 0) return {segment_bytes_, false};
+  return {std::max(asked_bytes_, std::min(segment_bytes_, kUrgentSegmentBytes)), true};
 }
 
 void SegmentPool::Run() {
@@ -192,7 +199,7 @@ void SegmentPool::RunOnce() {
 void SegmentPool::Step(std::unique_lock<std::mutex>& lock) {
   std::vector<SegmentRef> removed;
   for (SegmentRef& segment : retired_) {
-    const bool keeps = reserve_.size() < kReserveMax && segment->header.file_bytes == options_.segment_bytes;
+    const bool keeps = reserve_.size() < kReserveMax && segment->header.file_bytes == segment_bytes_;
     (keeps ? reserve_ : removed).push_back(std::move(segment));
   }
   retired_.clear();
@@ -201,7 +208,7 @@ void SegmentPool::Step(std::unique_lock<std::mutex>& lock) {
   const bool makes = spare_ == nullptr || spare_->header.file_bytes < asked_bytes_;
   SegmentRef old;
   if (makes && spare_ != nullptr) removed.push_back(std::move(spare_));
-  if (makes && asked_bytes_ <= options_.segment_bytes && !reserve_.empty()) {
+  if (makes && asked_bytes_ <= segment_bytes_ && !reserve_.empty()) {
     old = std::move(reserve_.back());
     reserve_.pop_back();
   }

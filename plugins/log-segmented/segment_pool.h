@@ -44,7 +44,7 @@ class SegmentPool {
  public:
   struct Options {
     std::string directory;
-    uint64_t segment_bytes = 0;
+    uint64_t segment_bytes = 0;  // The size that the pool prepares, until Resize().
     SegmentIds ids;
     bool has_thread = true;  // Else Take() makes what it needs, and RunOnce() does the rest.
   };
@@ -56,6 +56,9 @@ class SegmentPool {
   // [log] The next segment, of at least `file_bytes_min` bytes. Waits until it is ready, for some flushes of
   // the disk. On an error (RESOURCE_EXHAUSTED: no space) nothing has changed; the next call tries again.
   Status Take(uint64_t file_bytes_min, SegmentRef* segment);
+
+  // [any] Sets the size of the segments that are prepared from now on.
+  void Resize(uint64_t segment_bytes);
 
   // [any] Segments that the durable log does not need any more.
   void Retire(std::vector<SegmentRef> segments);
@@ -86,6 +89,7 @@ class SegmentPool {
   std::mutex mutex_;  // Guards what follows.
   std::condition_variable work_;
   std::condition_variable ready_;
+  uint64_t segment_bytes_ = options_.segment_bytes;
   uint64_t next_number_;
   uint64_t asked_bytes_ = 0;  // The least size that will do for Take(), which waits. 0: it does not.
   SegmentRef spare_;
