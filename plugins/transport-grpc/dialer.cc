@@ -227,6 +227,7 @@ void Dialer::GoUp() {
 
 void Dialer::CheckPulse() {
   const uint64_t now = io_->now_ns();
+  peer_->pulse.SetYielding(io_->self_id() > peer_->id);
   const Pulse::Beat beat = peer_->pulse.OnTime(now, peer_->round_trip_ns.load(std::memory_order_relaxed),
                                                io_->options().keepalive_interval_ns);
   if (beat.is_silent && is_reported_up_) {

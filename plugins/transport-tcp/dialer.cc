@@ -81,7 +81,7 @@ void Dialer::WaitBeforeRound(bool at_once) {
 }
 
 void Dialer::OnTime(uint64_t now_ns) {
-  if (now_ns < deadline_ns_) {
+  if (now_ns < deadline_ns_ && state_ != State::kUp) {  // Traffic moves the deadline of a connection that is up.
     if (deadline_ns_ != Loop::kNever) io_->loop().NoteDeadline(deadline_ns_);
     return;
   }
@@ -356,6 +356,7 @@ bool Dialer::IsLinkBusy() const {
 void Dialer::CheckPulse() {
   const uint64_t now = io_->loop().now_ns();
   if (IsUnanswered(now)) return Lose("no response to a ping");
+  peer_->pulse.SetYielding(io_->self_id() > peer_->id);
   const Pulse::Beat beat = peer_->pulse.OnTime(now, peer_->round_trip_ns.load(std::memory_order_relaxed),
                                                io_->options().keepalive_interval_ns, IsLinkBusy());
   if (beat.is_silent && is_reported_up_) {

@@ -64,9 +64,21 @@ bool Loop::Poll() {
     if (!is_retired) target->OnEvents(events[static_cast<size_t>(i)].events);
   }
   retired_.clear();
-  if (now_ns_ < due_ns_) return false;
+  if (now_ns_ < due_ns_ && !(count > 0 && TakeEarlyLook())) return false;
   due_ns_ = kNever;
   return true;
+}
+
+// A heartbeat arrives shortly before the deadline that it makes needless. Looking now saves a wake-up for that deadline.
+bool Loop::TakeEarlyLook() {
+  constexpr uint64_t kEarlyNs = 50'000'000;
+  constexpr int kEarlyLooksMax = 8;  // In that time, for a deadline that traffic does not move.
+  if (due_ns_ - now_ns_ > kEarlyNs) return false;
+  if (now_ns_ >= early_looks_end_ns_) {
+    early_looks_end_ns_ = now_ns_ + kEarlyNs;
+    early_look_count_ = 0;
+  }
+  return ++early_look_count_ <= kEarlyLooksMax;
 }
 
 }  // namespace keyway::transport_tcp

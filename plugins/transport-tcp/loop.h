@@ -49,17 +49,21 @@ class Loop {
   void NoteDeadline(uint64_t at_ns) {
     if (at_ns < due_ns_) due_ns_ = at_ns;
   }
-  // Waits for events and handles them. True: a noted deadline has passed and the owners must look
+  // Waits for events and handles them. True: a noted deadline has passed or is near, and the owners must look
   // (and note what is left).
   bool Poll();
 
  private:
+  bool TakeEarlyLook();
+
   const kw_host* const host_;
   const kw_clock* const clock_;
   int epoll_fd_ = -1;
   int wake_fd_ = -1;
   uint64_t now_ns_ = 0;
   uint64_t due_ns_ = kNever;
+  uint64_t early_looks_end_ns_ = 0;
+  int early_look_count_ = 0;
   std::vector<std::unique_ptr<Pollable>> retired_;
 };
 

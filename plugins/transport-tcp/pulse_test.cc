@@ -33,6 +33,27 @@ TEST(Pulse, PeerThatDoesNotAnswerIsSilentAfterAQuarterOfASecond) {
   EXPECT_EQ(SilentAt(&pulse, 9000, 9900), 9250u);
 }
 
+TEST(Pulse, YieldingDoesNotDelayTheVerdict) {
+  Pulse pulse;
+  pulse.SetYielding(true);
+  pulse.Heard(5000 * kMs);
+  EXPECT_EQ(SilentAt(&pulse, 5000, 9000), 5250u);
+  pulse.Heard(9000 * kMs);
+  pulse.OnTime(9000 * kMs, kMs, kInterval);
+  pulse.Heard(9001 * kMs);
+  EXPECT_EQ(SilentAt(&pulse, 9001, 9900), 9251u);
+}
+
+TEST(Pulse, APeerThatSendsHeartbeatsGetsOnlyTheRegularPings) {
+  Pulse pulse;
+  int ping_count = 0;
+  for (uint64_t now_ms = 5000; now_ms < 15'000; ++now_ms) {
+    ping_count += pulse.OnTime(now_ms * kMs, kMs, kInterval).must_ask ? 1 : 0;
+    if ((now_ms - 5000) % 103 == 0) pulse.Heard(now_ms * kMs);
+  }
+  EXPECT_EQ(ping_count, 10);
+}
+
 TEST(Pulse, PeerThatAnswersIsNotSilent) {
   Pulse pulse;
   pulse.Heard(5000 * kMs);

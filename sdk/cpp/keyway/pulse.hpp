@@ -20,7 +20,8 @@ namespace keyway {
 
 class Pulse {
  public:
-  static constexpr uint64_t kQuietNs = 100'000'000;    // A leader's heartbeats come as often.
+  static constexpr uint64_t kQuietNs = 120'000'000;    // A leader's heartbeats come a little more often.
+  static constexpr uint64_t kYieldNs = 20'000'000;
   static constexpr uint64_t kAskAgainNs = 50'000'000;  // While it is quiet.
   static constexpr uint64_t kSilentNs = 250'000'000;   // At the earliest.
   static constexpr uint64_t kBusySilentNs = 1'000'000'000;
@@ -30,6 +31,10 @@ class Pulse {
     bool must_ask = false, is_silent = false;
     uint64_t next_ns = 0;
   };
+
+  // Of two peers that send each other nothing, one should yield. It then waits a little longer and only answers the other's
+  // pings, so the two do not ping at the same time.
+  void SetYielding(bool yields) { quiet_ns_min_ = yields ? kQuietNs + kYieldNs : kQuietNs; }
 
   void Heard(uint64_t now_ns) {
     heard_ns_ = now_ns;
@@ -46,19 +51,20 @@ class Pulse {
     const uint64_t silent_ns = std::max(is_link_busy ? kBusySilentNs : kSilentNs, 3 * round_trip_ns);
     is_silent_ = is_silent_ || (asked_ >= kAskedMin && quiet_ns >= silent_ns);
     beat.is_silent = is_silent_ && !was_silent;
-    const uint64_t wait_ns = quiet_ns < kQuietNs ? interval_ns : kAskAgainNs;
+    const uint64_t wait_ns = quiet_ns < quiet_ns_min_ ? interval_ns : kAskAgainNs;
     beat.must_ask = now_ns >= asked_ns_ + wait_ns;
     if (beat.must_ask) {
       asked_ns_ = now_ns;
       ++asked_;
     }
     beat.next_ns = asked_ns_ + wait_ns;
-    if (quiet_ns < kQuietNs) beat.next_ns = std::min(beat.next_ns, heard_ns_ + kQuietNs);
+    if (quiet_ns < quiet_ns_min_) beat.next_ns = std::min(beat.next_ns, heard_ns_ + quiet_ns_min_);
+    if (quiet_ns < silent_ns) beat.next_ns = std::min(beat.next_ns, heard_ns_ + silent_ns);
     return beat;
   }
 
  private:
-  uint64_t heard_ns_ = 0, asked_ns_ = 0;
+  uint64_t heard_ns_ = 0, asked_ns_ = 0, quiet_ns_min_ = kQuietNs;
   int asked_ = 0;  // Since it was heard.
   bool is_silent_ = false;
 };
