@@ -56,21 +56,22 @@ class Inbox {
 
   bool Empty() const { return head_.load(std::memory_order_relaxed) == nullptr; }
 
-  // Receiver: returns when something has arrived. Items of the topic `deferred` do not wake the receiver.
-  void Wait(Topic deferred = kNoTopic) {
+  // Receiver: returns when something has arrived.
+  void Wait() {
     while (true) {
-      sleeping_.store(1 + deferred, std::memory_order_seq_cst);
+      sleeping_.store(1, std::memory_order_seq_cst);
       if (head_.load(std::memory_order_seq_cst) != nullptr) {
         sleeping_.store(0, std::memory_order_relaxed);
         return;
       }
-      FutexWait(&sleeping_, 1 + deferred);
+      FutexWait(&sleeping_, 1);
     }
   }
-  // Receiver: returns when something has arrived or `timeout_ns` have passed. It may return earlier.
-  void WaitFor(uint64_t timeout_ns) {
-    sleeping_.store(1, std::memory_order_seq_cst);
-    if (head_.load(std::memory_order_seq_cst) == nullptr) FutexWaitFor(&sleeping_, 1, timeout_ns);
+  // Receiver: returns when something has arrived or `timeout_ns` have passed. It may return earlier. Items of the topic
+  // `deferred` do not wake the receiver.
+  void WaitFor(uint64_t timeout_ns, Topic deferred = kNoTopic) {
+    sleeping_.store(1 + deferred, std::memory_order_seq_cst);
+    if (head_.load(std::memory_order_seq_cst) == nullptr) FutexWaitFor(&sleeping_, 1 + deferred, timeout_ns);
     sleeping_.store(0, std::memory_order_relaxed);
   }
 

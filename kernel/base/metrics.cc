@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Registration keeps the series sorted by name and labels, so that collection can hand over samples of
-// one name together; values of collectors are merged in by a stable sort.
+// one name together; values of collectors are merged in. A series never moves or changes its texts, so its sample
+// points to them.
 #include "kernel/base/metrics.h"
 
 #include <algorithm>
+#include <cstring>
 #include <deque>
 
 #include "kernel/base/bytes.h"
@@ -23,31 +25,34 @@ uint64_t Load(uint64_t* cell) { return std::atomic_ref<uint64_t>(*cell).load(std
 struct MetricsRegistry::Series {
   uint32_t kind = KW_METRIC_COUNTER;
   std::string name, help;
+  const char* shared_name = nullptr;  // Of the first series with this name, so readers can skip comparisons.
   MetricLabels labels;
+  std::vector<kw_field> fields;  // They point into `labels`.
   std::vector<double> bounds;
   std::unique_ptr<uint64_t[]> cells;  // One, or bounds.size() + 2.
 };
 
 namespace {
 
-// A sample and the memory that it points to.
+std::vector<kw_field> ListFields(const MetricLabels& labels) {
+  std::vector<kw_field> fields;
+  for (const auto& [key, value] : labels) fields.push_back({key.c_str(), ToSlice(value)});
+  return fields;
+}
+
+// A collector's sample and the memory that it points to.
 struct Held {
   std::string name, help;
   MetricLabels labels;
   std::vector<kw_field> fields;
-  std::vector<double> bounds;
-  std::vector<uint64_t> buckets;
   kw_sample sample{};
 
   void Finish() {
-    for (const auto& [key, value] : labels) fields.push_back({key.c_str(), ToSlice(value)});
+    fields = ListFields(labels);
     sample.name = name.c_str();
     sample.help = help.c_str();
     sample.labels = fields.data();
     sample.label_count = fields.size();
-    sample.bounds = bounds.data();
-    sample.bound_count = bounds.size();
-    sample.buckets = buckets.data();
   }
 };
 
@@ -108,10 +113,15 @@ MetricsRegistry::Series* MetricsRegistry::Find(uint32_t kind, std::string_view n
   auto series = std::make_unique<Series>();
   series->kind = kind;
   series->name = name;
+  series->shared_name = series->name.c_str();
+  if (at != series_.end() && (*at)->name == name) series->shared_name = (*at)->shared_name;
+  if (at != series_.begin() && (*std::prev(at))->name == name) series->shared_name = (*std::prev(at))->shared_name;
   series->help = help;
   series->labels = labels;
+  series->fields = ListFields(series->labels);
   series->bounds.assign(bounds.begin(), bounds.end());
   series->cells = std::make_unique<uint64_t[]>(kind == kHistogramKind ? bounds.size() + 2 : 1);
+  if (kind == kHistogramKind) bucket_count_ += bounds.size() + 1;
   return series_.insert(at, std::move(series))->get();
 }
 
@@ -153,36 +163,40 @@ void MetricsRegistry::Collect(const std::function<void(std::span<const kw_sample
     HeldSink sink(&held);
     for (auto& [id, collect] : collectors_) collect(sink);
   }
-  {
-    std::lock_guard lock(mutex_);
-    for (const auto& series : series_) {
-      Held& copy = held.emplace_back();
-      copy.name = series->name;
-      copy.help = series->help;
-      copy.labels = series->labels;
-      copy.sample.kind = series->kind;
-      if (series->kind == kHistogramKind) {
-        copy.bounds = series->bounds;
-        for (size_t i = 0; i <= series->bounds.size(); ++i) {
-          copy.buckets.push_back(Load(&series->cells[i]));
-        }
-        copy.sample.sum = static_cast<double>(Load(&series->cells[series->bounds.size() + 1])) * 1e-9;
-      } else {
-        const uint64_t value = Load(&series->cells[0]);
-        copy.sample.value = series->kind == KW_METRIC_GAUGE ? static_cast<double>(static_cast<int64_t>(value))
-                                                            : static_cast<double>(value);
-      }
-    }
-  }
   std::vector<kw_sample> samples;
-  samples.reserve(held.size());
+  std::vector<uint64_t> buckets;  // Of all histograms. It must not grow beyond its reserve.
+  std::unique_lock lock(mutex_);
+  samples.reserve(held.size() + series_.size());
   for (Held& each : held) {
     each.Finish();
     samples.push_back(each.sample);
   }
-  std::stable_sort(samples.begin(), samples.end(), [](const kw_sample& a, const kw_sample& b) {
-    return std::string_view(a.name) < std::string_view(b.name);
-  });
+  buckets.reserve(bucket_count_);
+  for (const auto& series : series_) {
+    kw_sample& sample = samples.emplace_back();
+    sample.kind = series->kind;
+    sample.name = series->shared_name;
+    sample.help = series->help.c_str();
+    sample.labels = series->fields.data();
+    sample.label_count = series->fields.size();
+    if (series->kind == kHistogramKind) {
+      sample.bounds = series->bounds.data();
+      sample.bound_count = series->bounds.size();
+      sample.buckets = buckets.data() + buckets.size();
+      for (size_t i = 0; i <= sample.bound_count; ++i) buckets.push_back(Load(&series->cells[i]));
+      sample.sum = static_cast<double>(Load(&series->cells[sample.bound_count + 1])) * 1e-9;
+    } else {
+      const uint64_t value = Load(&series->cells[0]);
+      sample.value = series->kind == KW_METRIC_GAUGE ? static_cast<double>(static_cast<int64_t>(value))
+                                                     : static_cast<double>(value);
+    }
+  }
+  KW_CHECK(buckets.size() == bucket_count_);
+  lock.unlock();
+  const auto is_before = [](const kw_sample& a, const kw_sample& b) { return std::strcmp(a.name, b.name) < 0; };
+  const auto first_series = samples.begin() + static_cast<std::ptrdiff_t>(held.size());
+  std::stable_sort(samples.begin(), first_series, is_before);
+  std::inplace_merge(samples.begin(), first_series, samples.end(), is_before);
   visit(samples);
 }
 

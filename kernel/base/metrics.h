@@ -94,6 +94,7 @@ class MetricsRegistry {
 
   std::mutex mutex_;
   std::vector<std::unique_ptr<Series>> series_;  // Ordered by name, labels. Guarded by mutex_.
+  size_t bucket_count_ = 0;                      // Of all histograms. Guarded by mutex_.
   std::unique_ptr<Series> spare_;
   // Held while collectors run. Taken before mutex_.
   std::mutex collectors_mutex_;

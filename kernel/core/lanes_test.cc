@@ -77,6 +77,7 @@ TEST(InboxReader, TicksAndRenewalsPassTheRequestsThatATurnHasNoRoomForAndTheseKe
 }
 
 TEST(Inbox, AnotherItemWakesTheReceiverBehindADeferredOne) {
+  constexpr uint64_t kDayNs = uint64_t{86'400} * 1'000'000'000;  // A lost wake-up hangs the test.
   constexpr Inbox::Topic kDeferred = 3;
   for (int round = 0; round < 200; ++round) {
     InboxNode nodes[2];
@@ -87,7 +88,7 @@ TEST(Inbox, AnotherItemWakesTheReceiverBehindADeferredOne) {
     });
     std::vector<InboxNode*> taken;
     while (taken.size() < 2) {
-      inbox.Wait(kDeferred);
+      inbox.WaitFor(kDayNs, kDeferred);
       for (InboxNode* node = inbox.Take(); node != nullptr; node = node->next) taken.push_back(node);
     }
     sender.join();

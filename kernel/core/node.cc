@@ -41,8 +41,7 @@ Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu
       clock_(clock),
       log_writer_(deps.log_plugin, deps.log, [this](LogJob* job) { inbox_.Push(job); }),
       longest_turn_(deps.metrics, thread_cpu_ns),
-      frames_([this](const IncomingFrames::Frame& frame) { OnFrame(frame); }),
-      tick_(clock, [this] { Post([this] { Tick(); }); }) {
+      frames_([this](const IncomingFrames::Frame& frame) { OnFrame(frame); }) {
   threads_ = std::make_unique<Threads>(&inbox_, &log_writer_);
   deps_.executor = threads_.get();
   core_ = std::make_unique<Core>(std::move(config), deps_, &inbox_);
@@ -73,8 +72,8 @@ bool Node::Start(std::string* error) {
   running_.store(true);
   started_empty_ = core_->member_id() == 0;
   core_->SetLoading(false);
+  tick_due_ns_ = clock_->MonoNs() + tick_ns_;
   thread_ = std::thread([this] { Run(); });
-  tick_.Start(tick_ns_);
   return true;
 }
 
@@ -88,11 +87,15 @@ void Node::Run() {
     if (frames_.is_waiting()) Post([this] { frames_.DeliverWaiting(); });
     if (!more) WaitForWork();
     const uint64_t begin_ns = clock_->MonoNs();
+    if (begin_ns >= tick_due_ns_) {  // The tick follows the frames that have already arrived.
+      tick_due_ns_ = UINT64_MAX;
+      Post([this] { Tick(); });
+    }
     more = core_->Turn(begin_ns);
     longest_turn_.Note(begin_ns, clock_->MonoNs());
     const bool is_timed = core_->WantsRequestTimes();
     if (is_timed != is_timed_.load(std::memory_order_relaxed)) is_timed_.store(is_timed);
-    if (core_->failed()) failed_.store(true, std::memory_order_release);
+    if (core_->failed() && !failed_.exchange(true, std::memory_order_release)) on_failure_();
     may_stop_.store(core_->may_stop(), std::memory_order_release);
     handed_over_.store(core_->handed_over(), std::memory_order_release);
   }
@@ -100,11 +103,12 @@ void Node::Run() {
 }
 
 void Node::WaitForWork() {
-  const uint64_t due_ns = core_->due_ns();
-  if (core_->raft() == nullptr) return inbox_.Wait();
+  const uint64_t work_due_ns = core_->due_ns(), now_ns = clock_->MonoNs();
+  const uint64_t due_ns = work_due_ns == 0 ? tick_due_ns_ : std::min(work_due_ns, tick_due_ns_);
+  if (now_ns >= due_ns) return;
   // A deferred message waits for the next tick at the longest.
-  if (due_ns == 0) return inbox_.Wait(ToTopic(core_->raft()->FindDeferrableKind()));
-  if (const uint64_t now_ns = clock_->MonoNs(); now_ns < due_ns) inbox_.WaitFor(due_ns - now_ns);
+  const bool may_defer = core_->raft() != nullptr && work_due_ns == 0;
+  inbox_.WaitFor(due_ns - now_ns, may_defer ? ToTopic(core_->raft()->FindDeferrableKind()) : Inbox::kNoTopic);
 }
 
 // The transport measures all the time; what it has measured since the last look counts.
@@ -123,7 +127,7 @@ void Node::NoteRoundTrips() {
 void Node::Tick() {
   core_->Tick();
   NoteRoundTrips();
-  tick_.Start(tick_ns_);
+  tick_due_ns_ = clock_->MonoNs() + tick_ns_;
 }
 
 // ---- stop ----------------------------------------------------------------------------------------
@@ -145,7 +149,6 @@ void Node::Stop() {
   if (!running_.exchange(false)) return;
   Post([] {});  // Wakes the core.
   thread_.join();
-  tick_.Cancel();
   threads_->Stop();  // Executes what is left, the last engine write among it.
   // Completions that came too late for the core, and requests: answered, freed.
   while (InboxNode* node = inbox_.Take()) {

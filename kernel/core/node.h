@@ -30,6 +30,8 @@ class Node {
   // Stops if it was started.
   ~Node();
 
+  // [control] Before Start(). `call` runs once on the core thread, when failed() has become true.
+  void SetFailureCallback(std::function<void()> call) { on_failure_ = std::move(call); }
   // [control] Recovers, listens for peers, starts the threads. False with a reason; then nothing runs.
   [[nodiscard]] bool Start(std::string* error);
   // [control] Starts to wait until a stop would not cost the quorum. The node goes on serving, and may_stop() says when.
@@ -102,7 +104,8 @@ class Node {
   WatchCalls watch_calls_{&inbox_, clock_};
   std::map<uint64_t, uint64_t> round_trips_ns_;  // [core] To each peer, as seen last.
   kw_transport_sink sink_{};
-  Timer tick_;
+  uint64_t tick_due_ns_ = 0;  // [core] It is UINT64_MAX while a tick is in the inbox.
+  std::function<void()> on_failure_ = [] {};
   bool started_empty_ = false;
   std::atomic<bool> running_{false};
   std::atomic<bool> failed_{false};

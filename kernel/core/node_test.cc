@@ -7,22 +7,20 @@
 
 #include <atomic>
 #include <string>
+#include <thread>
 
 #include "kernel/service/testing/service_test_util.h"
 
 namespace keyway::core {
 namespace {
 
-// Every timer is due at once: when a turn ends, the next tick is in the inbox.
+// Each reading is a tick later than the last, so every turn finds a tick due. No timer fires.
 struct HastyClock : Clock {
-  uint64_t MonoNs() override { return 1'000'000'000; }
-  uint64_t WallNs() override { return MonoNs(); }
-  void After(uint64_t, kw_completion* completion) override {
-    completion->done(completion, KW_OK, nullptr);
-    has_fired = true;
-  }
+  uint64_t MonoNs() override { return ++reading_count * 100'000'000; }
+  uint64_t WallNs() override { return 1'000'000'000; }
+  void After(uint64_t, kw_completion*) override { ADD_FAILURE() << "a tick needs no timer"; }
   void Cancel(kw_completion*) override {}
-  std::atomic<bool> has_fired = false;
+  std::atomic<uint64_t> reading_count = 0;
 };
 
 TEST(Node, StopDoesNotWaitForATickThatIsLeftInTheInbox) {
@@ -48,7 +46,8 @@ TEST(Node, StopDoesNotWaitForATickThatIsLeftInTheInbox) {
               &clock, []() -> uint64_t { return 0; }, {});
     std::string error;
     ASSERT_TRUE(node.Start(&error)) << error;
-    ASSERT_TRUE(clock.has_fired);
+    // Only ticks keep the core turning.
+    for (const uint64_t begin = clock.reading_count; clock.reading_count < begin + 20;) std::this_thread::yield();
 
     node.Stop();
 
