@@ -81,7 +81,7 @@ keyway_test(NAME host_test
           policy/change_warnings_test.cc policy/slow_leader_test.cc policy/space_guard_test.cc
           reports/inventory_json_test.cc reports/presentation_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
-          telemetry/directory_probe_test.cc restart/restart_schedule_test.cc
+          telemetry/directory_probe_test.cc restart/restart_schedule_test.cc member/wakeup_probe_test.cc
           ../kernel/api/kernel_test.cc
   LIBS keyway_memory keyway_policy keyway_reports)
 keyway_test(NAME last_words_test SOURCES system/last_words_test.cc system/last_words.cc LIBS keyway_plugin_host)

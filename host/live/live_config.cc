@@ -155,6 +155,7 @@ void LiveConfig::ApplyRules(uint32_t kind, const std::map<std::string, std::stri
 
 core::LiveOptions LiveConfig::ApplySettings(const core::ClusterSettings& settings) {
   std::unique_lock lock(mutex_);
+  ++view_version_;
   state_.stored = settings;
   is_stale_ = true;
   const OptionTable wanted = ResolveOptions(state_);
@@ -179,6 +180,7 @@ void LiveConfig::FollowMemoryLimit(uint64_t limit_bytes) {
   ResizeMemoryBudget(limit_bytes);
   const MemoryBudget& budget = GetMemoryBudget();
   const std::lock_guard lock(mutex_);
+  ++view_version_;
   for (NamedOption& entry : state_.own) {
     if (entry.source != OptionSource::kDefault || entry.liveness == Liveness::kRestart) continue;
     if (std::string_view(entry.plugin ? deps_.plugins->DescriptorOf(*entry.plugin).id : "") != "api-etcd")
@@ -222,6 +224,7 @@ void LiveConfig::UpdateOptionsInForce() {
   state.in_force = UpdatePlugins(before, ResolveOptions(state), deps_.plugins);
   {
     const std::lock_guard lock(mutex_);
+    ++view_version_;
     state_.in_force = state.in_force;
   }
   LogChanges(ListChanges(before, state.in_force), state.in_force, deps_.logger);
@@ -251,6 +254,7 @@ core::ReloadResult LiveConfig::ReloadFile() {
   if (const std::optional<OptionTable> file = ReadOwnOptions(&report)) ApplyFile(*file, &report);
   {
     const std::lock_guard lock(mutex_);
+    ++view_version_;
     state_.last_reload = report;
   }
   return ReportReload(report);
@@ -300,6 +304,7 @@ void LiveConfig::ApplyFile(const OptionTable& file, ReloadReport* report) {
   }
   const std::optional<std::string> fault = UpdateAllPluginsOrNone(wanted, &next.in_force, deps_.plugins);
   const std::lock_guard lock(mutex_);
+  ++view_version_;
   state_.in_force = next.in_force;
   if (fault) return report->errors.push_back(absl::StrCat(before.config_file, ": ", *fault));
   report->applied = ListChanges(before.in_force, next.in_force);

@@ -7,6 +7,7 @@
 // it is never held during such work.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -64,6 +65,8 @@ class LiveConfig : public core::SettingsHost {
 
   // [any] Returns the field "settings" of the member's report (settings_json.h).
   std::string ViewJson(bool is_for_admin) const;
+  // [any] Returns a number that changes whenever that field may have changed.
+  [[nodiscard]] uint64_t view_version() const { return view_version_.load(); }
 
  private:
   struct SettingCheck {
@@ -89,8 +92,9 @@ class LiveConfig : public core::SettingsHost {
   std::map<uint32_t, RuleListener> rule_listeners_;   // By kind. It is constant while the node runs.
 
   mutable std::mutex mutex_;
-  MemberSettings state_;   // The core thread writes `stored`, and the control thread everything else.
-  bool is_stale_ = false;  // `state_.in_force` has not followed `state_.stored` yet.
+  MemberSettings state_;  // The core thread writes `stored`, and the control thread everything else.
+  std::atomic<uint64_t> view_version_ = 0;  // Each write of `state_` increases it while it holds the mutex.
+  bool is_stale_ = false;                   // `state_.in_force` has not followed `state_.stored` yet.
   std::vector<SettingCheck> checks_;
   std::vector<std::function<void(core::ReloadResult)>> reloads_;
 };

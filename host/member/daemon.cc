@@ -63,7 +63,7 @@ constexpr int kShutdownLimitS = 10;
 constexpr int kFailureLimitS = 5;
 // The budget of a stop is 1.5 s; what is not handed over by then, an election decides.
 constexpr uint64_t kHandOverMs = 800;
-constexpr std::chrono::milliseconds kReadinessPoll{5};
+constexpr std::chrono::milliseconds kReadinessPoll{5}, kActivePoll{200}, kQuietPoll{1000};
 constexpr char kNoMemoryHint[] = ". The node is out of memory. Give it more memory, or lower [cache] bytes";
 constexpr char kFullDiskHint[] =
     ". The disk is full: free space on that disk and start the node again. No acknowledged write was lost";
@@ -289,6 +289,7 @@ class Daemon {
     thread_metrics_.emplace(&metrics_, &clock_);
     RunningNode running(config_, std::move(core), *plugins, &services_, &*live_, &*restart_monitor_);
     core::Node& node = running.node;
+    node.SetFailureCallback([this] { Wake(); });
     identity_gate_.Close(node.state());
     if (!options_.ignores_cluster_settings) {
       services_.authenticators.SetGate([this] { return identity_gate_.TryOpen(); });
@@ -447,8 +448,9 @@ class Daemon {
       quota_metrics_->Poll(node, clock_.MonoNs());
       thread_metrics_->Poll();
       std::unique_lock lock(mutex_);
-      // Readiness is looked for closely, a failure of the core a few times a second.
-      changed_.wait_for(lock, readiness->is_ready() ? std::chrono::milliseconds(200) : kReadinessPoll,
+      const bool has_leader = __atomic_load_n(&node->state()->leader_lost_ns, __ATOMIC_RELAXED) == 0;
+      const bool is_quiet = has_leader && !quota_metrics_->has_rules();
+      changed_.wait_for(lock, !readiness->is_ready() ? kReadinessPoll : is_quiet ? kQuietPoll : kActivePoll,
                         [this] { return is_woken_; });
       is_woken_ = false;
     }

@@ -2,10 +2,12 @@
 #include "host/member/node_host.h"
 
 #include <algorithm>
+#include <chrono>
 #include <string>
 #include <utility>
 
 #include "host/common/memory_budget.h"
+#include "host/system/real_clock.h"
 #include "host/system/stderr_logger.h"
 #include "keyway/migration.h"
 
@@ -82,6 +84,7 @@ void NodeHost::OnRulesChanged(uint32_t kind) {
 }
 
 void NodeHost::OnTick() {
+  is_busy_ = activity_.WasBusy(kernel_.now_ns(), RealClock::ProcessCpuNs());
   NameMembersInLogs(kernel_.members());
   reports_.Tick();
   UpdateAdmission();
@@ -95,12 +98,12 @@ void NodeHost::OnTick() {
 
 bool NodeHost::IsStarvedOfCpu() {
   const uint64_t tick_ns = uint64_t{kernel_.config().tick_ms} * 1'000'000;
-  constexpr uint64_t kLateNsMin = 10'000'000;
-  is_starved_ = wakeup_probe_.MeasureDelayNs(tick_ns) >= kLateNsMin;
+  is_starved_ = wakeup_probe_.WasLate(tick_ns, is_busy_);
   return is_starved_;
 }
 
 void NodeHost::FollowMemoryLevel() {
+  deps_.memory->NoteTick(std::chrono::milliseconds(kernel_.config().tick_ms), is_busy_);
   kernel_.SetMemoryShort(deps_.memory->is_short());
   kernel_.LimitLargeItems(DeriveMemoryBudget(deps_.memory->usable_bytes()).revision_events_bytes);
   if (!kernel_.is_partial()) deps_.memory->SetKeyCount(kernel_.keys().key_count());

@@ -13,6 +13,7 @@
 #include "host/memory/memory_guard.h"
 #include "host/policy/policy_host.h"
 #include "host/reports/member_reports.h"
+#include "host/system/activity_meter.h"
 #include "host/telemetry/client_tracker.h"
 #include "host/telemetry/request_reporter.h"
 #include "host/telemetry/site_lag.h"
@@ -82,6 +83,8 @@ class NodeHost final : public PolicyHost {
   void UpdatePolicyUsers();
 
   const Dependencies deps_;
+  ActivityMeter activity_;
+  bool is_busy_ = true;  // The last result of `activity_`.
   WakeupProbe wakeup_probe_{deps_.clock};
   uint64_t users_revision_ = 0, limits_version_ = 0;  // As UpdateAdmission() saw them last.
   bool was_auth_enabled_ = false;

@@ -2,7 +2,10 @@
 #include "host/member/running_node.h"
 
 #include <algorithm>
+#include <array>
 #include <functional>
+#include <optional>
+#include <string>
 #include <utility>
 #include <vector>
 
@@ -27,6 +30,18 @@ std::unique_ptr<core::Observers> MakeObservers(const PluginSet& plugins, const N
   return std::make_unique<core::Observers>(std::move(roles), services.clock, services.metrics);
 }
 
+// Returns a writer of a report's field that calls `format` only when the field's version has changed.
+template <typename ReadVersion, typename Format>
+auto CacheField(ReadVersion read_version, Format format) {
+  using Cached = std::pair<std::optional<uint64_t>, std::string>;
+  return [read_version, format, views = std::array<Cached, 2>()](bool is_for_admin) mutable {
+    auto& [version, json] = views[is_for_admin ? 1 : 0];
+    if (const uint64_t current = read_version(); std::exchange(version, current) != current)
+      json = format(is_for_admin);
+    return json;
+  };
+}
+
 }  // namespace
 
 RunningNode::RunningNode(const Config& config, core::CoreConfig core, const PluginSet& plugins,
@@ -41,9 +56,12 @@ RunningNode::RunningNode(const Config& config, core::CoreConfig core, const Plug
            services->metrics),
       memory(GetMemoryBudget().limit_bytes, &node, services->clock, services->logger, services->metrics) {
   presenter.AddReportField("inventory",
-                           [services](bool) { return InventoryJson(services->ReadInventory()); });
+                           CacheField([services] { return services->inventory_version.load(); },
+                                      [services](bool) { return InventoryJson(services->ReadInventory()); }));
   presenter.AddReportField("node_options", [json = FormatNodeOptionsJson(config)](bool) { return json; });
-  presenter.AddReportField("settings", [live](bool is_for_admin) { return live->ViewJson(is_for_admin); });
+  presenter.AddReportField("settings",
+                           CacheField([live] { return live->view_version(); },
+                                      [live](bool is_for_admin) { return live->ViewJson(is_for_admin); }));
   presenter.AddReportField("suspects", [this, services, restart_monitor](bool is_for_admin) {
     if (!is_for_admin) return FormatTextsJson({});
     Vitals::Suspects suspects = ListSuspects(services->clock->MonoNs());

@@ -4,7 +4,6 @@
 #include <malloc.h>
 
 #include <algorithm>
-#include <ctime>
 #include <utility>
 
 #include "host/system/real_clock.h"
@@ -34,16 +33,16 @@ int64_t Heap::MeasureUnusedBytes() const {
 // malloc_trim() cannot shrink the top of a thread's arena. Only free() does, once the top exceeds M_TRIM_THRESHOLD.
 void Heap::FollowLoad(uint64_t now_ns) {
   if (is_busy_ && now_ns < checked_ns_ + kTrimIntervalNs) return;
-  const uint64_t cpu_ns = static_cast<uint64_t>(std::clock()) * (1'000'000'000 / CLOCKS_PER_SEC);
+  const uint64_t cpu_ns = RealClock::ProcessCpuNs();
   const uint64_t used_ns = cpu_ns - std::exchange(checked_cpu_ns_, cpu_ns);
   const bool is_busy = used_ns * kBusyPart > now_ns - std::exchange(checked_ns_, now_ns);
   if (std::exchange(is_busy_, is_busy) != is_busy)
     mallopt(M_TRIM_THRESHOLD, static_cast<int>(is_busy ? slack_bytes_ : kIdleSlackBytes));
 }
 
-void Heap::MaybeTrim(uint64_t now_ns, bool is_urgent) {
+bool Heap::MaybeTrim(uint64_t now_ns, bool is_urgent) {
   FollowLoad(now_ns);
-  if (is_urgent ? now_ns < next_urgent_ns_ : is_busy_ || now_ns < next_ns_) return;
+  if (is_urgent ? now_ns < next_urgent_ns_ : is_busy_ || now_ns < next_ns_) return false;
 
   const uint64_t begin_ns = RealClock::ThreadCpuNs();
   const int64_t unused_bytes = MeasureUnusedBytes();
@@ -55,6 +54,7 @@ void Heap::MaybeTrim(uint64_t now_ns, bool is_urgent) {
   const uint64_t took_ns = RealClock::ThreadCpuNs() - begin_ns;
   next_ns_ = now_ns + std::max(kTrimIntervalNs, took_ns * (trims ? kRestPerTrim : kRestPerMeasurement));
   next_urgent_ns_ = now_ns + std::max(kUrgentTrimIntervalNs, took_ns * kUrgentRest);
+  return trims;
 }
 
 }  // namespace keyway

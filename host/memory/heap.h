@@ -17,8 +17,8 @@ class Heap {
 
   [[nodiscard]] resources::MemoryUse ReadUse() const { return meter_.Read(); }
   // Returns freed memory, if that is worthwhile. Other threads wait for the allocator meanwhile, so this takes a small
-  // share of the time, and leaves a busy process alone unless `is_urgent`.
-  void MaybeTrim(uint64_t now_ns, bool is_urgent);
+  // share of the time, and leaves a busy process alone unless `is_urgent`. Returns whether it has trimmed.
+  bool MaybeTrim(uint64_t now_ns, bool is_urgent);
 
  private:
   // Returns the resident memory that is not allocated.

@@ -9,13 +9,16 @@
 
 #include "absl/strings/str_cat.h"
 #include "host/common/memory_budget.h"
+#include "host/system/activity_meter.h"
+#include "host/system/real_clock.h"
 #include "kernel/base/bytes.h"
 
 namespace keyway {
 namespace {
 
 constexpr std::chrono::milliseconds kMeasureInterval(100);
-constexpr uint64_t kMeasurementsPerLimitRead = 10;
+constexpr std::chrono::milliseconds kRestInterval(2000);
+constexpr uint64_t kLimitReadIntervalNs = 1'000'000'000, kRestingLimitReadIntervalNs = 5'000'000'000;
 // Otherwise the shrinking of the caches would itself end the level, several times a second.
 constexpr uint64_t kShortNsMin = 5'000'000'000;
 constexpr uint64_t kRefusalWarningIntervalNs = 10'000'000'000;
@@ -49,19 +52,39 @@ MemoryGuard::~MemoryGuard() {
     const std::lock_guard lock(mutex_);
     is_stopped_ = true;
   }
-  stopped_.notify_one();
+  changed_.notify_one();
   thread_.join();
 }
 
 void MemoryGuard::RunLoop() {
   pthread_setname_np(pthread_self(), "kw-memory");
-  for (uint64_t count = 0;; ++count) {
-    if (!is_limit_fixed_ && count % kMeasurementsPerLimitRead == 0) RereadLimit();
+  ActivityMeter activity;
+  for (uint64_t limit_read_ns = 0;;) {
+    const uint64_t now_ns = clock_->MonoNs();
+    if (!is_limit_fixed_ &&
+        now_ns >= limit_read_ns + (is_resting_ ? kRestingLimitReadIntervalNs : kLimitReadIntervalNs)) {
+      limit_read_ns = now_ns;
+      RereadLimit();
+    }
     Measure();
+    const bool is_busy = activity.WasBusy(now_ns, RealClock::ProcessCpuNs());
     std::unique_lock lock(mutex_);
     ledger_.SetLimit(usable_bytes_);
-    if (stopped_.wait_for(lock, kMeasureInterval, [this] { return is_stopped_; })) return;
+    const bool rests = may_rest_ && !is_busy && !is_counting();
+    is_resting_ = rests;
+    changed_.wait_for(lock, rests ? kRestInterval : kMeasureInterval,
+                      [&] { return is_stopped_ || is_resting_ != rests; });
+    if (is_stopped_) return;
   }
+}
+
+void MemoryGuard::NoteTick(std::chrono::milliseconds tick_interval, bool is_busy) {
+  // Rarer ticks would report a flood later than the guard's own measurements do.
+  may_rest_.store(tick_interval <= kMeasureInterval, std::memory_order_relaxed);
+  if (!is_busy || !is_resting_) return;
+  const std::lock_guard lock(mutex_);
+  is_resting_ = false;
+  changed_.notify_one();
 }
 
 void MemoryGuard::RereadLimit() {
@@ -82,8 +105,8 @@ void MemoryGuard::Measure() {
   };
   // No client is refused for memory that is only waiting to be returned.
   const uint64_t now_ns = clock_->MonoNs();
-  heap_.MaybeTrim(now_ns, /*is_urgent=*/measure() >= MemoryLevel::kShort);
   MemoryLevel next = measure();
+  if (heap_.MaybeTrim(now_ns, /*is_urgent=*/next >= MemoryLevel::kShort)) next = measure();
   if (next >= MemoryLevel::kShort) short_until_ns_ = now_ns + kShortNsMin;
   if (now_ns < short_until_ns_) next = std::max(next, MemoryLevel::kShort);
   level_.store(next, std::memory_order_relaxed);

@@ -4,10 +4,14 @@
 // second, rereads the limit every second, returns freed memory, and sets the level of memory_policy.h. Near the limit, it
 // refuses new keys and leases before they are proposed, so applying the log never depends on it.
 //
+// While the process is quiet and below half of the limit, the thread measures every two seconds and rereads the limit
+// every six. The first tick that finds the process busy wakes it.
+//
 // Below half of the limit, a batch of requests costs one atomic load. Above, it takes one mutex.
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <condition_variable>
 #include <cstddef>
 #include <cstdint>
@@ -44,6 +48,8 @@ class MemoryGuard {
   std::vector<kw_request*> Admit(std::span<kw_request* const> requests);
   // [any]
   void SetKeyCount(uint64_t count) { key_count_.store(count, std::memory_order_relaxed); }
+  // [core] `is_busy` is the result of an ActivityMeter for the time since the previous tick.
+  void NoteTick(std::chrono::milliseconds tick_interval, bool is_busy);
 
  private:
   [[nodiscard]] MemoryLevel level() const { return level_.load(std::memory_order_relaxed); }
@@ -65,12 +71,13 @@ class MemoryGuard {
                                                                                 *const refused_counter_;
   std::atomic<MemoryLevel> level_ = MemoryLevel::kPlenty;
   std::atomic<uint64_t> used_bytes_ = 0, key_count_ = 0;
+  std::atomic<bool> may_rest_ = false, is_resting_ = false;
   // These two belong to the guard's thread.
   Heap heap_;
   uint64_t short_until_ns_ = 0;
 
   std::mutex mutex_;  // Guards what follows.
-  std::condition_variable stopped_;
+  std::condition_variable changed_;
   bool is_stopped_ = false;
   GrowthLedger ledger_;
   uint64_t next_warning_ns_ = 0;

@@ -44,6 +44,7 @@ struct NodeServices {
   }
   void SetInventory(PluginInventory plugins) {
     const std::lock_guard lock(inventory_mutex);
+    ++inventory_version;
     inventory = std::move(plugins);
   }
 
@@ -61,6 +62,7 @@ struct NodeServices {
 
   mutable std::mutex inventory_mutex;
   PluginInventory inventory;
+  std::atomic<uint64_t> inventory_version = 0;
   // The handlers of the [[http]] sections; set before an API plugin starts.
   std::vector<kw_http_mount> http_mounts;
   RecorderSlot recorder;

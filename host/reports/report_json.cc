@@ -93,10 +93,15 @@ std::string FormatSlowRequestsJson(const std::deque<core::SlowRequest>& requests
 std::string FormatMetricsJson(std::span<const kw_sample> samples, std::string_view prefixes) {
   const std::vector<std::string> wanted = absl::StrSplit(std::string(prefixes), ' ', absl::SkipEmpty());
   std::vector<std::string> items;
+  std::string_view name;
+  bool is_wanted = false;
   for (const kw_sample& sample : samples) {
-    const std::string_view name = sample.name;
-    if (std::ranges::none_of(wanted, [name](const std::string& one) { return name.starts_with(one); }))
-      continue;
+    if (sample.name != name.data()) {  // The samples of one metric normally share their name.
+      name = sample.name;
+      is_wanted =
+          std::ranges::any_of(wanted, [name](const std::string& one) { return name.starts_with(one); });
+    }
+    if (!is_wanted) continue;
     const std::string value = FormatSampleValue(sample);
     if (value.empty()) continue;
     std::vector<std::string> labels;

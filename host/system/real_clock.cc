@@ -43,6 +43,7 @@ RealClock::~RealClock() {
 uint64_t RealClock::MonoNs() { return ReadNs(CLOCK_MONOTONIC); }
 uint64_t RealClock::WallNs() { return ReadNs(CLOCK_REALTIME); }
 uint64_t RealClock::ThreadCpuNs() { return ReadNs(CLOCK_THREAD_CPUTIME_ID); }
+uint64_t RealClock::ProcessCpuNs() { return ReadNs(CLOCK_PROCESS_CPUTIME_ID); }
 
 void RealClock::After(uint64_t delay_ns, kw_completion* completion) {
   const uint64_t due = MonoNs() + std::min(delay_ns, kDelayNsMax);

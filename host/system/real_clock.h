@@ -26,6 +26,8 @@ class RealClock : public Clock {
   uint64_t WallNs() override;
   // The processor time that the calling thread has used. A system call.
   static uint64_t ThreadCpuNs();
+  // The processor time that all threads have used. A system call.
+  static uint64_t ProcessCpuNs();
   void After(uint64_t delay_ns, kw_completion* completion) override;
   void Cancel(kw_completion* completion) override;
 

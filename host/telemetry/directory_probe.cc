@@ -26,10 +26,11 @@ int WriteProbeFile(const std::filesystem::path& directory) {
   return code;
 }
 
-// Returns zeros if the file does not exist. The time of birth tells a file from a later one that reuses its inode.
-std::pair<DirectoryProbe::FileId, struct statx> IdentifyFile(const std::filesystem::path& path) {
+// An empty path stands for the open file `descriptor`. Returns zeros if the file does not exist.
+// The time of birth tells a file from a later one that reuses its inode.
+std::pair<DirectoryProbe::FileId, struct statx> IdentifyFile(const char* path, int descriptor = AT_FDCWD) {
   struct statx file = {};
-  if (statx(AT_FDCWD, path.c_str(), 0, STATX_BASIC_STATS | STATX_BTIME, &file) != 0) return {};
+  if (statx(descriptor, path, AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, &file) != 0) return {};
   return {{file.stx_dev_major, file.stx_dev_minor, file.stx_ino, file.stx_btime.tv_nsec}, file};
 }
 
@@ -41,7 +42,8 @@ DirectoryProbe::OpenFiles DirectoryProbe::ListOpenFiles() const {
   OpenFiles files;
   for (std::filesystem::directory_iterator at("/proc/self/fd", code), end; !code && at != end;
        at.increment(code)) {
-    const auto [id, file] = IdentifyFile(at->path());
+    const auto [id, file] =
+        IdentifyFile("", static_cast<int>(std::strtol(at->path().filename().c_str(), nullptr, 10)));
     if (!S_ISREG(file.stx_mode)) continue;
     const std::string path = std::filesystem::read_symlink(at->path(), ignored);
     if (file.stx_nlink != 0 && !prefix.empty() && path.starts_with(prefix)) {
@@ -56,7 +58,7 @@ DirectoryProbe::OpenFiles DirectoryProbe::ListOpenFiles() const {
 bool DirectoryProbe::HasLostFiles() {
   const OpenFiles earlier = std::exchange(files_, ListOpenFiles());
   // A plugin that has replaced a file itself, as in a defragmentation, has the new one open too.
-  for (auto& [id, file] : files_) file.is_lost = !files_.contains(IdentifyFile(file.path).first);
+  for (auto& [id, file] : files_) file.is_lost = !files_.contains(IdentifyFile(file.path.c_str()).first);
   bool has_lost = false;
   for (const auto& [id, before] : earlier) {
     if (!before.is_lost) continue;

@@ -23,8 +23,10 @@ class QuotaMetrics {
   QuotaMetrics(const QuotaMetrics&) = delete;
   QuotaMetrics& operator=(const QuotaMetrics&) = delete;
 
-  // Publishes a finished measurement, and starts the next one when it is due. Call it a few times a second.
+  // Publishes a finished measurement, and starts the next one when it is due. While there are rules, call it a few
+  // times a second.
   void Poll(core::Node* node, uint64_t now_ns);
+  [[nodiscard]] bool has_rules() const { return has_rules_.load(); }
 
  private:
   struct Row {

@@ -7,7 +7,9 @@
 namespace keyway {
 namespace {
 
-constexpr uint64_t kThreadSampleEveryNs = 2'000'000'000;
+// The flight recorder collects the metrics every two seconds, and Poll() normally finds that sample recent enough.
+constexpr uint64_t kThreadSampleGapNsMin = 1'500'000'000, kThreadSampleGapNsMax = 2'200'000'000;
+constexpr uint64_t kAbsentQuotaReadEveryNs = 10'000'000'000;
 constexpr uint64_t kRecentPeriodNsMin = 4'000'000'000;
 // This covers the 64 threads that `io_threads` allows. Further names are reported as "other".
 constexpr size_t kThreadNamesMax = 128;
@@ -32,11 +34,15 @@ ThreadMetrics::~ThreadMetrics() { registry_->RemoveCollector(collector_); }
 
 void ThreadMetrics::Poll() {
   const std::lock_guard lock(mutex_);
-  if (history_.empty() || clock_->MonoNs() - history_.back().time_ns >= kThreadSampleEveryNs) TakeSample();
+  if (history_.empty() || clock_->MonoNs() - history_.back().time_ns >= kThreadSampleGapNsMax) TakeSample();
 }
 
 void ThreadMetrics::TakeSample() {
-  Sample sample{clock_->MonoNs(), resources::ReadThreadTimes(), cgroups_.ReadCpuQuota()};
+  Sample sample{clock_->MonoNs(), reader_.Read(), {}};
+  if (latest_.quota.cpus != 0 || sample.time_ns >= next_quota_read_ns_) {
+    next_quota_read_ns_ = sample.time_ns + kAbsentQuotaReadEveryNs;
+    sample.quota = cgroups_.ReadCpuQuota();
+  }
   // A process without free descriptors cannot read the files. The next sample must not count all time again.
   if (sample.threads.empty()) return;
   for (auto& [id, times] : sample.threads) {
@@ -47,7 +53,7 @@ void ThreadMetrics::TakeSample() {
     total.wait_ns += MeasureGrowth(before.wait_ns, times.wait_ns);
   }
   latest_ = std::move(sample);
-  if (history_.empty() || latest_.time_ns - history_.back().time_ns >= kThreadSampleEveryNs) {
+  if (history_.empty() || latest_.time_ns - history_.back().time_ns >= kThreadSampleGapNsMin) {
     history_.push_back(latest_);
   }
   while (history_.size() > 1 && latest_.time_ns - history_[1].time_ns >= kRecentPeriodNsMin)

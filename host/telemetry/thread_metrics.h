@@ -26,7 +26,7 @@ class ThreadMetrics {
   ThreadMetrics(const ThreadMetrics&) = delete;
   ThreadMetrics& operator=(const ThreadMetrics&) = delete;
 
-  // Takes a sample if one is due. Call it a few times a second.
+  // Takes a sample if one is due. Call it at least once a second.
   void Poll();
 
  private:
@@ -49,6 +49,8 @@ class ThreadMetrics {
   RealClock* const clock_;
   const resources::Cgroups cgroups_;
   std::mutex mutex_;
+  resources::ThreadTimesReader reader_;
+  uint64_t next_quota_read_ns_ = 0;
   Sample latest_;
   std::deque<Sample> history_;           // The oldest sample comes first.
   std::map<std::string, Total> totals_;  // They include threads that have exited.

@@ -5,7 +5,9 @@
 
 #include <cerrno>
 #include <chrono>
+#include <condition_variable>
 #include <filesystem>
+#include <mutex>
 #include <string_view>
 #include <system_error>
 #include <utility>
@@ -59,26 +61,19 @@ SavedNotes ReadTimeFile(const std::string& data_dir) {
 
 TimeFileWriter::TimeFileWriter(const std::string& data_dir, TimeKeeper* keeper, Logger* logger)
     : path_(data_dir + kTimeFileName), keeper_(keeper), logger_(logger) {
-  if (!data_dir.empty()) thread_ = std::thread(&TimeFileWriter::SaveUntilStopped, this);
+  if (!data_dir.empty())
+    thread_ = std::jthread([this](const std::stop_token& stop) { SaveUntilStopped(stop); });
 }
 
-TimeFileWriter::~TimeFileWriter() {
-  {
-    const std::lock_guard lock(mutex_);
-    is_stopping_ = true;
-  }
-  stopping_.notify_all();
-  if (thread_.joinable()) thread_.join();
-}
-
-void TimeFileWriter::SaveUntilStopped() {
+void TimeFileWriter::SaveUntilStopped(const std::stop_token& stop) {
+  std::mutex mutex;
+  std::unique_lock lock(mutex);
+  std::condition_variable_any stopped;
   bool has_failed = false;
   for (bool is_last = false; !is_last;) {
-    {
-      std::unique_lock lock(mutex_);
-      is_last = stopping_.wait_for(lock, has_failed ? kSaveRetryInterval : kSaveInterval,
-                                   [this] { return is_stopping_; });
-    }
+    if (!needs_replacing_ && !has_failed) keeper_->WaitForUnsaved(stop);
+    stopped.wait_for(lock, stop, has_failed ? kSaveRetryInterval : kSaveInterval, [] { return false; });
+    is_last = stop.stop_requested();
     const bool had_failed = std::exchange(has_failed, !Save());
     // A member that stores nothing on disk has no data directory.
     if (has_failed && !had_failed && errno != ENOENT) {

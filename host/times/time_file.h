@@ -10,9 +10,8 @@
 // member. The file holds no keys or values, so it is not encrypted.
 #pragma once
 
-#include <condition_variable>
 #include <cstddef>
-#include <mutex>
+#include <stop_token>
 #include <string>
 #include <thread>
 
@@ -24,17 +23,16 @@ namespace keyway::times {
 // Returns the intact notes of the file, if there is one.
 SavedNotes ReadTimeFile(const std::string& data_dir);
 
-// Saves new notes on a thread of its own, several times a second and when it is destroyed.
+// Saves new notes on a thread of its own, within a fifth of a second and when it is destroyed.
 class TimeFileWriter {
  public:
   // `keeper` and `logger` must outlive this object. If `data_dir` is empty, nothing is saved.
   TimeFileWriter(const std::string& data_dir, TimeKeeper* keeper, Logger* logger);
-  ~TimeFileWriter();
   TimeFileWriter(const TimeFileWriter&) = delete;
   TimeFileWriter& operator=(const TimeFileWriter&) = delete;
 
  private:
-  void SaveUntilStopped();
+  void SaveUntilStopped(const std::stop_token& stop);
   // Returns false and sets errno on failure.
   bool Save();
 
@@ -45,10 +43,7 @@ class TimeFileWriter {
   bool needs_replacing_ = true;
   size_t file_note_count_ = 0;
 
-  std::mutex mutex_;
-  std::condition_variable stopping_;
-  bool is_stopping_ = false;  // Guarded by mutex_.
-  std::thread thread_;
+  std::jthread thread_;
 };
 
 }  // namespace keyway::times

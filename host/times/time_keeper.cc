@@ -167,6 +167,7 @@ void TimeKeeper::NoteProgress(const ApplyProgress& progress) {
     const std::lock_guard lock(mutex_);
     incarnation_ = progress.incarnation;
     has_dropped_ = true;
+    changed_.notify_one();
   }
   const uint64_t mono_us = clock_->MonoNs() / 1000;
   // What this iteration has applied is judged by the state at its start.
@@ -201,6 +202,7 @@ void TimeKeeper::Record(int64_t revision, uint64_t mono_us) {
   if (!std::exchange(has_gap_, false) && IsCurrent(mono_us)) current_until_us_ = now_us;
   if (revision <= newest.revision) return;
   const std::lock_guard lock(mutex_);
+  if (newest.revision <= saved_revision_) changed_.notify_one();
   map_.Add({revision, std::clamp(current_until_us_, newest.earliest_us, now_us), now_us});
 }
 
@@ -242,6 +244,7 @@ void TimeKeeper::DropAfterRevision(int64_t revision) {
   const std::lock_guard lock(mutex_);
   map_.DropAfterRevision(revision);
   has_dropped_ = true;
+  changed_.notify_one();
   has_gap_ = true;
   current_until_us_ = map_.newest().earliest_us;
 }
@@ -252,6 +255,11 @@ SavedNotes TimeKeeper::TakeUnsaved(bool* is_whole) {
   const std::span<const Note> notes = map_.FindAfterRevision(*is_whole ? 0 : saved_revision_);
   saved_revision_ = map_.newest().revision;
   return {incarnation_, {notes.begin(), notes.end()}};
+}
+
+void TimeKeeper::WaitForUnsaved(const std::stop_token& stop) {
+  std::unique_lock lock(mutex_);
+  changed_.wait(lock, stop, [this] { return has_dropped_ || map_.newest().revision > saved_revision_; });
 }
 
 // ---- queries ---------------------------------------------------------------------------------------------

@@ -8,10 +8,12 @@
 // time is the last moment at which the member was current. The members' answers are combined by taking the tightest bounds.
 #pragma once
 
+#include <condition_variable>
 #include <cstddef>
 #include <cstdint>
 #include <mutex>
 #include <span>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -40,7 +42,8 @@ struct SavedNotes {
   std::vector<Note> notes;
 };
 
-// The class belongs to the core thread, except for TakeUnsaved(). A mutex guards the writes of what that function reads.
+// The class belongs to the core thread, except for TakeUnsaved() and WaitForUnsaved(). A mutex guards the writes of what
+// those functions read.
 class TimeKeeper {
  public:
   // `clock` and `logger` must outlive this object. `tick_ms` is the longest normal pause of the event loop.
@@ -65,6 +68,8 @@ class TimeKeeper {
   // Returns the notes since the last call. It returns all notes, and sets `*is_whole`, if that is set already or if notes
   // were dropped.
   SavedNotes TakeUnsaved(bool* is_whole);
+  // Blocks until notes have been added or dropped since that call, or a stop is requested.
+  void WaitForUnsaved(const std::stop_token& stop);
 
  private:
   // Returns the time of day, after handling any jump of the clock.
@@ -78,6 +83,7 @@ class TimeKeeper {
   const uint64_t pause_us_max_;
 
   std::mutex mutex_;
+  std::condition_variable_any changed_;
   TimeMap map_;
   uint64_t incarnation_;
   int64_t saved_revision_ = 0;

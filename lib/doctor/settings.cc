@@ -60,18 +60,29 @@ void CheckMemberConfig(const std::string& name, const keywaypb::MemberConfig& me
 }  // namespace
 
 void SettingsMerger::AddReport(uint64_t member_id, std::string_view name, std::string_view json) {
-  AddError(member_id, name, "");
-  keywaypb::MemberConfig& member = members_.back();
   try {
     // Copying a value is recursive, so deeper parts are dropped.
-    const ViewJson report =
+    ViewJson report =
         ViewJson::parse(json, [](int depth, ViewJson::parse_event_t, ViewJson&) { return depth < 16; });
-    is_for_admin_ = is_for_admin_ && report.value("is_for_admin", false);
-    if (!report.contains("settings")) return member.set_error("it runs an older release without settings");
-    const ViewJson& view = report.at("settings");
+    const bool is_for_admin = report.value("is_for_admin", false);
+    const ViewJson& view = report["settings"];
+    AddView(member_id, name, view, is_for_admin,
+            view.is_null() ? 0 : report.at("status").at("raft_applied_index").get<uint64_t>());
+  } catch (const ViewJson::exception&) {
+    AddError(member_id, name, "its report is malformed");
+  }
+}
+
+void SettingsMerger::AddView(uint64_t member_id, std::string_view name, const ViewJson& view,
+                             bool is_for_admin, uint64_t applied_index) {
+  AddError(member_id, name, "");
+  keywaypb::MemberConfig& member = members_.back();
+  is_for_admin_ = is_for_admin_ && is_for_admin;
+  if (view.is_null()) return member.set_error("it runs an older release without settings");
+  try {
     ReadMemberConfig(view, &member);
     ReadOptions(member_id, view);
-    ReadClusterValues(report.at("status").at("raft_applied_index").get<uint64_t>(), view);
+    ReadClusterValues(applied_index, view);
   } catch (const ViewJson::exception&) {
     members_.pop_back();
     AddError(member_id, name, "its report is malformed");

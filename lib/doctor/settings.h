@@ -19,6 +19,9 @@ namespace keyway::doctor {
 class SettingsMerger {
  public:
   void AddReport(uint64_t member_id, std::string_view name, std::string_view json);
+  // Takes the parts of a report that is already parsed. `view` is its field "settings", or null if it has none.
+  void AddView(uint64_t member_id, std::string_view name, const nlohmann::json& view, bool is_for_admin,
+               uint64_t applied_index);
   // Adds a member without a report.
   void AddError(uint64_t member_id, std::string_view name, const std::string& error);
   // Unless the reports were made for an administrator, this leaves out the plugins' values, which may name users and

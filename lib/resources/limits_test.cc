@@ -146,13 +146,43 @@ TEST_F(ResourcesTest, ThreadTimesFallBackToClockTicks) {
   Write("/8/comm", "a) \"b\xff");
   Write("/8/stat", "8 (a) \"b) S 1 1 1 0 -1 0 0 0 0 0 " + std::to_string(sysconf(_SC_CLK_TCK)) + " 0 9 9");
   Write("/9/comm", "exited");
-  const auto threads = ReadThreadTimes(root());
+  const auto threads = ThreadTimesReader(root()).Read();
   ASSERT_EQ(threads.size(), 2U);
   EXPECT_EQ(threads.at(7).name, "kw-core");
   EXPECT_EQ(threads.at(7).cpu_ns, 5000U);
   EXPECT_EQ(threads.at(7).wait_ns, 300U);
   EXPECT_EQ(threads.at(8).name, "a___b_");
   EXPECT_EQ(threads.at(8).cpu_ns, 1'000'000'000U);
+}
+
+TEST_F(ResourcesTest, OnlyAThreadThatHasRunIsReadAgain) {
+  static uint64_t stamp;
+  stamp = 100;
+  ThreadTimesReader reader(root(), [](uint64_t /*thread_id*/) { return stamp; });
+  Write("/7/comm", "keywayd");
+  Write("/7/schedstat", "5000 300 2");
+  EXPECT_EQ(reader.Read().at(7).cpu_ns, 5000U);
+  Write("/7/comm", "kw-core");
+  Write("/7/schedstat", "6000 400 3");
+  EXPECT_EQ(reader.Read().at(7).cpu_ns, 5000U);
+
+  ++stamp;
+  const ThreadTimes later = reader.Read().at(7);
+
+  EXPECT_EQ(later.name, "kw-core");
+  EXPECT_EQ(later.cpu_ns, 6000U);
+  EXPECT_EQ(later.wait_ns, 400U);
+}
+
+TEST_F(ResourcesTest, AReusedThreadIdGetsItsNewName) {
+  static uint64_t stamp;
+  ThreadTimesReader reader(root(), [](uint64_t /*thread_id*/) { return stamp; });
+  Write("/7/comm", "old");
+  Write("/7/schedstat", "5000 300 2");
+  for (stamp = 100; stamp < 110; ++stamp) EXPECT_EQ(reader.Read().at(7).name, "old");
+  Write("/7/comm", "new");
+  stamp = 1;
+  EXPECT_EQ(reader.Read().at(7).name, "new");
 }
 
 }  // namespace

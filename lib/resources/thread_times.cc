@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdlib>
+#include <ctime>
 #include <memory>
 #include <sstream>
 #include <utility>
@@ -43,29 +44,61 @@ struct DirectoryCloser {
   void operator()(DIR* directory) const { closedir(directory); }
 };
 
+// A thread names itself just after its start, so only the first readings that find it have to read its name.
+constexpr int kNamingReadings = 3;
+
+std::string ReadThreadName(int directory, const std::string& id) {
+  std::string name = ReadTaskFile(directory, id + "/comm");
+  if (name.ends_with('\n')) name.pop_back();
+  std::ranges::replace_if(name, IsUnsafeInName, '_');
+  return name;
+}
+
+// Returns false if the thread has exited.
+bool ReadCpuAndWait(int directory, const std::string& id, ThreadTimes* times) {
+  const std::string schedstat = ReadTaskFile(directory, id + "/schedstat");
+  char* rest = nullptr;
+  times->cpu_ns = std::strtoull(schedstat.c_str(), &rest, 10);
+  times->wait_ns = std::strtoull(rest, nullptr, 10);
+  if (times->cpu_ns != 0) return true;
+  // Sandboxes and kernels without scheduler statistics report only clock ticks.
+  const std::string stat = ReadTaskFile(directory, id + "/stat");
+  times->cpu_ns = ParseStatCpuNs(stat);
+  return !stat.empty();
+}
+
 }  // namespace
 
-std::map<uint64_t, ThreadTimes> ReadThreadTimes(const std::string& task_directory) {
+uint64_t ThreadTimesReader::ReadCpuClock(uint64_t thread_id) {
+  // This is Linux's encoding of a thread's CPU clock. pthread_getcpuclockid() would need the thread's handle.
+  const auto clock = static_cast<clockid_t>((~static_cast<uint32_t>(thread_id) << 3) | 6);
+  timespec used = {};
+  if (clock_gettime(clock, &used) != 0) return 0;
+  return (static_cast<uint64_t>(used.tv_sec) * 1'000'000'000) + static_cast<uint64_t>(used.tv_nsec);
+}
+
+std::map<uint64_t, ThreadTimes> ThreadTimesReader::Read() {
   std::map<uint64_t, ThreadTimes> threads;
-  const std::unique_ptr<DIR, DirectoryCloser> directory(opendir(task_directory.c_str()));
+  const std::unique_ptr<DIR, DirectoryCloser> directory(opendir(task_directory_.c_str()));
   if (directory == nullptr) return threads;
   const int fd = dirfd(directory.get());
   while (const dirent* const entry = readdir(directory.get())) {
-    const std::string id = entry->d_name;
-    if (id.starts_with('.')) continue;
-    ThreadTimes times;
-    times.name = ReadTaskFile(fd, id + "/comm");
-    if (times.name.ends_with('\n')) times.name.pop_back();
-    std::ranges::replace_if(times.name, IsUnsafeInName, '_');
-    std::istringstream(ReadTaskFile(fd, id + "/schedstat")) >> times.cpu_ns >> times.wait_ns;
-    // Sandboxes and kernels without scheduler statistics report only clock ticks.
-    if (times.cpu_ns == 0) {
-      const std::string stat = ReadTaskFile(fd, id + "/stat");
-      if (stat.empty()) continue;
-      times.cpu_ns = ParseStatCpuNs(stat);
+    const std::string name = entry->d_name;
+    if (name.starts_with('.')) continue;
+    const uint64_t id = std::strtoull(name.c_str(), nullptr, 10), stamp = read_stamp_(id);
+    Known& known = known_[id];
+    if (stamp < known.stamp) known = {};  // A new thread has reused the ID.
+    if (stamp == 0 || stamp != known.stamp) {
+      if (stamp == 0 || known.reading_count < kNamingReadings) {
+        known.times.name = ReadThreadName(fd, name);
+        known.reading_count += stamp == 0 ? 0 : 1;
+      }
+      if (known.times.name.empty() || !ReadCpuAndWait(fd, name, &known.times)) continue;
+      known.stamp = stamp;
     }
-    if (!times.name.empty()) threads[std::strtoull(id.c_str(), nullptr, 10)] = std::move(times);
+    threads[id] = known.times;
   }
+  std::erase_if(known_, [&](const auto& item) { return !threads.contains(item.first); });
   return threads;
 }
 

@@ -13,6 +13,7 @@
 
 #include "doctor/catalog.h"
 #include "doctor/doctor.h"
+#include "doctor/report_parser.h"
 #include "rpcs/rpc_inspect.h"
 #include "server.h"
 
@@ -56,7 +57,8 @@ FindingMonitor::FindingMonitor(const Server* server, std::chrono::milliseconds i
       fsync_median_(
           Gauge(server->host, "keyway_log_fsync_median_microseconds",
                 "Median duration of the log's fsyncs in about the last minute. 0 if there were few.")),
-      asker_(server->host, {.kind = KW_CALLER_INTERNAL}) {
+      asker_(server->host, {.kind = KW_CALLER_INTERNAL}),
+      parser_(std::make_unique<doctor::ReportParser>()) {
   // Other series appear with their first finding. This one makes the metric exist on a healthy member.
   const doctor::FindingKind& kind = doctor::GetKind(doctor::Cause::kNoQuorum);
   MakeFindingGauge(server->host, kind.name, kind.severity, "cluster");
@@ -112,11 +114,11 @@ void FindingMonitor::RunLoop() {
 
 void FindingMonitor::RunRound() {
   kw_inspect_request request = {};
-  PrepareInspection(&request);
+  PrepareInspection(&request, /*has_request_figures=*/false);
   const Answer answer = asker_.Ask(KW_REQ_INSPECT_CLUSTER, &request);
   if (!answer.ok()) return;
   keywaypb::InspectClusterResponse inspection;
-  ReadInspection(*answer.operator->(), &inspection);
+  ReadInspection(*answer.operator->(), parser_.get(), &inspection);
   const auto own = std::ranges::find(inspection.members(), answer->member_id,
                                      [](const keywaypb::MemberReport& one) { return one.member().id(); });
   if (own == inspection.members().end() || !own->error().empty()) return;

@@ -8,6 +8,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
+#include <memory>
 #include <mutex>
 #include <thread>
 #include <utility>
@@ -16,6 +17,10 @@
 #include "etcd/inspect.pb.h"
 #include "keyway/ask.hpp"
 #include "keyway/metrics.hpp"
+
+namespace keyway::doctor {
+class ReportParser;
+}
 
 namespace keyway::api_etcd {
 
@@ -47,6 +52,7 @@ class FindingMonitor {
   const std::chrono::milliseconds interval_;
   const Gauge last_run_, fsync_median_;
   Asker asker_;
+  const std::unique_ptr<doctor::ReportParser> parser_;
   std::deque<std::pair<Time, keywaypb::Histogram>> fsyncs_;  // Of the recent rounds, oldest first.
 
   std::mutex mutex_;  // Guards what follows, except the thread.

@@ -7,6 +7,8 @@ namespace keyway::check {
 namespace {
 
 constexpr uint64_t kLookNs = 25'000'000;
+constexpr uint64_t kQuietLookNs = 500'000'000;
+constexpr uint64_t kAlertNs = 1'000'000'000;  // The looks stay frequent for so long after one has found a call.
 
 }  // namespace
 
@@ -36,15 +38,17 @@ void Watchdog::Run() {
   EnterOwnThread("kw-watchdog");
   uint64_t last_ns = clock_.MonoNs();
   const bool has_clock = last_ns != 0;
-  while (true) {
+  for (uint64_t alert_until_ns = kAlertNs;;) {
+    const uint64_t period_ns = now_ns_ < alert_until_ns ? kLookNs : kQuietLookNs;
     {
       std::unique_lock lock(mutex_);
-      if (stop_.wait_for(lock, std::chrono::nanoseconds(kLookNs), [this] { return is_stopping_; })) return;
+      if (stop_.wait_for(lock, std::chrono::nanoseconds(period_ns), [this] { return is_stopping_; })) return;
     }
-    const uint64_t time_ns = has_clock ? clock_.MonoNs() : last_ns + kLookNs;
-    now_ns_ += std::min(time_ns - last_ns, 2 * kLookNs);
+    const uint64_t time_ns = has_clock ? clock_.MonoNs() : last_ns + period_ns;
+    now_ns_ += std::min(time_ns - last_ns, 2 * period_ns);
     last_ns = time_ns;
     Look();
+    if (!watched_.empty()) alert_until_ns = now_ns_ + kAlertNs;
   }
 }
 

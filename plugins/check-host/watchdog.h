@@ -3,7 +3,7 @@
 // Watchdog: names a plugin call, or a completion, that takes too long: first in the log, and after the
 // last deadline with a verdict. It measures by looking: a call that is the same at two looks has lasted
 // as long as lies between them. So nothing on the path of a call reads a clock, and time in which the
-// whole process stood still (a paused machine) counts as one look.
+// whole process stood still (a paused machine) counts as one look. While the looks find no call, they are half a second apart.
 #pragma once
 
 #include <condition_variable>

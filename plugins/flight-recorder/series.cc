@@ -121,9 +121,15 @@ Reading ReadMetrics(std::span<const kw_sample> samples, double uptime_s, double 
   auto& values = reading.values;
   values.fill(kUnknown);
   double applied_index = 0;
+  std::string_view name;
   for (const kw_sample& sample : samples) {
-    const std::string_view name = sample.name;
+    if (sample.name != name.data())
+      name = sample.name;  // The samples of one metric normally share their name.
     if (name == "grpc_server_handled_total") {
+      // Most pairs of a method and a code never occur. They matter only until each sum has a value.
+      if (sample.value == 0 && !std::isnan(values[IndexOf("failed_per_second")]) &&
+          !std::isnan(values[IndexOf("canceled_per_second")]))
+        continue;
       if (!IsOfClientRequests(sample)) continue;
       AddToSum(sample.value, &values[IndexOf("requests_per_second")]);
       const std::string_view code = FindLabel(sample, "grpc_code");

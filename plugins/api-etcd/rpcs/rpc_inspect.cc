@@ -10,6 +10,8 @@
 
 #include "codec/messages.h"
 #include "doctor/doctor.h"
+#include "doctor/report_parser.h"
+#include "doctor/settings.h"
 #include "doctor/sites.h"
 #include "finding_monitor.h"
 #include "keyway/slice.hpp"
@@ -21,7 +23,7 @@ namespace {
 
 using ReportJson = doctor::Json;
 
-// These select the metrics that the figures and doctor's rules need.
+// These select the metrics that the figures and doctor's rules need. The first prefix is that of the requests' figures.
 constexpr std::string_view kReportedMetrics =
     "grpc_server_handl etcd_disk_wal_fsync_duration_seconds etcd_debugging_mvcc_ keyway_backup_ keyway_disk_ "
     "keyway_admission_ keyway_site_ etcd_network_active_peers keyway_log_fsync_ "
@@ -119,10 +121,10 @@ void ReadSlowRequest(const ReportJson& from, keywaypb::SlowRequest* out) {
 }
 
 // Throws ReportJson::exception if the report is malformed.
-void ParseReport(std::string_view text, keywaypb::MemberReport* out, doctor::MemberView* view) {
-  // Copying a value is recursive, so deeper parts are dropped.
-  const ReportJson report =
-      ReportJson::parse(text, [](int depth, ReportJson::parse_event_t, ReportJson&) { return depth < 16; });
+void ParseReport(std::string_view text, doctor::ReportParser* parser, doctor::SettingsMerger* settings,
+                 keywaypb::MemberReport* out, doctor::MemberView* view) {
+  const ReportJson report = parser->Parse(out->member().id(), text);
+  const doctor::ReportParser::Configuration& configuration = parser->GetConfiguration(out->member().id());
   const std::string product = report.value("product", "");
   out->set_version(product.substr(product.find(' ') + 1));
   out->set_time_ms(report.at("time_ms").get<int64_t>());
@@ -138,9 +140,8 @@ void ParseReport(std::string_view text, keywaypb::MemberReport* out, doctor::Mem
   if (!report.value("is_for_admin", false)) out->mutable_figures()->erase("keys");
   view->suspects = report.value("suspects", view->suspects);
   out->mutable_suspects()->insert(view->suspects.begin(), view->suspects.end());
-  view->plugins = *out->mutable_plugins() = doctor::ParseInventory(report.at("inventory"));
-  view->node_options = *out->mutable_node_options() =
-      doctor::ParseOptions(report.value("node_options", ReportJson::array()));
+  view->plugins = *out->mutable_plugins() = configuration.plugins;
+  view->node_options = *out->mutable_node_options() = configuration.node_options;
   for (const std::string& version : view->OptionValues("api-etcd", "etcd_version"))
     out->mutable_status()->set_version(version);
   const bool has_metrics_page =
@@ -152,18 +153,24 @@ void ParseReport(std::string_view text, keywaypb::MemberReport* out, doctor::Mem
     }
   }
   for (const ReportJson& slow : report.at("slow_requests")) ReadSlowRequest(slow, out->add_slow_requests());
+  settings->AddView(out->member().id(), out->member().name(), configuration.settings,
+                    report.value("is_for_admin", false), out->status().raftappliedindex());
 }
 
 // Returns why there is no report, or nothing.
-std::string ReadReport(const kw_member_report& report, keywaypb::MemberReport* out,
+std::string ReadReport(const kw_member_report& report, doctor::ReportParser* parser,
+                       doctor::SettingsMerger* settings, keywaypb::MemberReport* out,
                        doctor::MemberView* view) {
+  if (report.state != KW_REPORT_OK)
+    settings->AddError(out->member().id(), out->member().name(), DescribeMissingSettings(report));
   if (report.state == KW_REPORT_NOT_ASKED) return "not asked, because the cluster's upgrade is not finalized";
   if (report.state != KW_REPORT_OK) return "it sent no report over its peer connection in time";
   keywaypb::MemberReport parsed = *out;
   try {
-    ParseReport(View(report.json), &parsed, view);
+    ParseReport(View(report.json), parser, settings, &parsed, view);
   } catch (const ReportJson::exception&) {
     *view = {};
+    settings->AddError(out->member().id(), out->member().name(), "its report is malformed");
     return "its report is malformed";
   }
   *out = std::move(parsed);
@@ -208,21 +215,24 @@ void TellWhoAmI(const Call& call, keywaypb::WhoAmIResponse* out) {
   }
 }
 
-void PrepareInspection(kw_inspect_request* request) {
+void PrepareInspection(kw_inspect_request* request, bool has_request_figures) {
   request->req.flags = KW_REQ_SERIALIZABLE;
-  request->metric_prefixes = Slice(kReportedMetrics);
+  request->metric_prefixes =
+      Slice(kReportedMetrics.substr(has_request_figures ? 0 : kReportedMetrics.find(' ') + 1));
 }
 
 void AskInspectCluster(const keywaypb::InspectClusterRequest& /*from*/, Call* call) {
-  PrepareInspection(call->Init(&call->inspect, KW_REQ_INSPECT_CLUSTER));
+  PrepareInspection(call->Init(&call->inspect, KW_REQ_INSPECT_CLUSTER), /*has_request_figures=*/true);
 }
 
 void TellInspectCluster(const Call& call, keywaypb::InspectClusterResponse* out) {
-  ReadInspection(*call.reply, out);
+  doctor::ReportParser parser;
+  ReadInspection(*call.reply, &parser, out);
   if (FindingMonitor* const monitor = call.io->server().maybe_findings) monitor->DateFindings(out);
 }
 
-void ReadInspection(const kw_reply& reply, keywaypb::InspectClusterResponse* out) {
+void ReadInspection(const kw_reply& reply, doctor::ReportParser* parser,
+                    keywaypb::InspectClusterResponse* out) {
   if (reply.reports == nullptr || reply.status == nullptr) return;
   out->set_leader(reply.status->leader);
   for (const kw_alarm& from : std::span(reply.alarms, reply.alarm_count)) {
@@ -232,7 +242,9 @@ void ReadInspection(const kw_reply& reply, keywaypb::InspectClusterResponse* out
   }
   doctor::Survey survey;
   survey.cluster_id = reply.cluster_id;
-  MergeSettings(reply, &survey.settings);
+  const std::span members(reply.members, reply.member_count);
+  parser->ForgetMembers([&](uint64_t id) { return std::ranges::count(members, id, &kw_member::id) == 0; });
+  doctor::SettingsMerger settings;
   for (size_t i = 0; i < reply.member_count; ++i) {
     keywaypb::MemberReport* const member = out->add_members();
     FillMember(reply.members[i], member->mutable_member());
@@ -242,7 +254,7 @@ void ReadInspection(const kw_reply& reply, keywaypb::InspectClusterResponse* out
       member->set_is_standby(reply.member_sites[i].is_standby != 0);
     }
     doctor::MemberView view;
-    member->set_error(ReadReport(reply.reports[i], member, &view));
+    member->set_error(ReadReport(reply.reports[i], parser, &settings, member, &view));
     if (reply.reports[i].state == KW_REPORT_NOT_ASKED) {
       member->set_is_unchecked(true);
       survey.is_partial = true;
@@ -256,6 +268,7 @@ void ReadInspection(const kw_reply& reply, keywaypb::InspectClusterResponse* out
     view.clock_ahead_s = member->time_ms() / 1000;
     survey.members.push_back(std::move(view));
   }
+  settings.Finish(&survey.settings);
   // All reports were made at about the same time, so clocks are compared with this member's own report.
   int64_t own_s = 0;
   for (const doctor::MemberView& view : survey.members) {

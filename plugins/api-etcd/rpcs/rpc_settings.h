@@ -9,11 +9,9 @@
 namespace keyway::api_etcd {
 
 void AskListSettings(const keywaypb::ListSettingsRequest& from, Call* call);
-// Merges the members' reports. It accepts the reply to any KW_REQ_INSPECT_CLUSTER.
-void MergeSettings(const kw_reply& reply, keywaypb::ListSettingsResponse* out);
-inline void TellListSettings(const Call& call, keywaypb::ListSettingsResponse* out) {
-  MergeSettings(*call.reply, out);
-}
+void TellListSettings(const Call& call, keywaypb::ListSettingsResponse* out);
+// Returns the error of a member that has sent no report.
+const char* DescribeMissingSettings(const kw_member_report& report);
 
 void AskSetSetting(const keywaypb::SetSettingRequest& from, Call* call);
 inline void TellSetSetting(const Call& /*call*/, keywaypb::SetSettingResponse* /*out*/) {}
