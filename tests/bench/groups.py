@@ -10,6 +10,7 @@ from cluster_loads import measure_latency, measure_slow_follower, measure_write_
 from gray_failures import measure_faults
 from kubernetes_workload import Workload, measure_workload
 from operator_tasks import TASKS, measure_tasks
+from quiet_cluster import measure_quiet_cluster
 from results import Figures, TaskResult
 from sustained import measure_sustained
 
@@ -72,6 +73,7 @@ GROUPS = {
     "slow-follower": Group(measure_slow_follower, SPREAD_LOAD | {"stall_ms": 50}, QUICK_SPREAD_LOAD),
     "apiserver": Group(measure_api_server, {"objects": 20, "samples": 3}, {"objects": 4, "samples": 1}),
     "write-cost": Group(measure_write_cost, {"rate": 300, "requests": 600, "samples": 3}, QUICK_SPREAD_LOAD),
+    "quiet": Group(measure_quiet_cluster, {"seconds": 40}, {"seconds": 1}, is_default=False),
     "put": Group(basic_loads.measure_put, {"keys": 100_000, "seconds": 4}, {"seconds": 1}, rounds=3),
     "range": Group(
         basic_loads.measure_range, {"keys": 100_000, "seconds": 3}, {"keys": 2000, "seconds": 1}, rounds=3

@@ -21,11 +21,16 @@ def format_readme(results: Results) -> list[str]:
 
 BLOCKS = {
     "README.md": {"benchmark": format_readme},
-    "docs/operate/sizing.md": {"sizing": tables.format_sizes, "large": task_tables.format_large},
+    "docs/operate/sizing.md": {
+        "sizing": tables.format_sizes,
+        "small": tables.format_small_cluster,
+        "large": task_tables.format_large,
+    },
     "docs/reference/benchmarks.md": {
         "setup": tables.format_setup,
         "benchmark": tables.format_main,
         "cluster": tables.format_cluster,
+        "quiet": tables.format_quiet,
         "memory": tables.format_memory,
         "engines": tables.format_engines,
         "compression": tables.format_compression,

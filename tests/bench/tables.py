@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from api_server import ROUND_TRIPS_MS
 from gray_failures import FAULTS
+from quiet_cluster import LOADS
 from results import Results, Sample
 from sustained import UNANSWERED_MS
 
@@ -32,6 +33,13 @@ RESOURCES = (
     "disk_mib",
     "written_mb_per_second",
 )
+QUIET_COLUMNS = {
+    "millicores": "Millicores",
+    "wakeups": "Wake-ups/s",
+    "heap_mib": "Heap, MiB",
+    "disk_mib": "Disk, MiB",
+    "written_kb": "Written, kB/s",
+}
 HARMS = {
     "silent_watches": "watches",
     "lost_leases": "leases",
@@ -255,6 +263,26 @@ def format_main(results: Results) -> list[str]:
 
 def format_cluster(results: Results) -> list[str]:
     return format_rows(results, CLUSTER_ROWS, has_spread=True)
+
+
+def format_quiet(results: Results) -> list[str]:
+    keyway, etcd = (results.select("quiet", server) for server in ("keyway", "etcd"))
+    if not keyway or not etcd:
+        return []
+    rows = []
+    for load, title in LOADS.items():
+        figures = [f"{load}.{name}" for name in QUIET_COLUMNS]
+        rows.append([title, "Keyway", *(format_median(keyway, figure) for figure in figures)])
+        rows.append(["", "etcd", *(format_median(etcd, figure) for figure in figures)])
+        rows.append(["", "Ratio", *(format_ratio(keyway, etcd, figure) for figure in figures)])
+    return format_table(["Load", "Server", *QUIET_COLUMNS.values()], rows, text_columns=2)
+
+
+def format_small_cluster(results: Results) -> list[str]:
+    samples = results.select("quiet", "keyway")
+    names = [name for name in QUIET_COLUMNS if name != "wakeups"]
+    row = [LOADS["kubernetes"], *(format_median(samples, f"kubernetes.{name}") for name in names)]
+    return format_table(["Load", *(QUIET_COLUMNS[name] for name in names)], [row] if samples else [])
 
 
 def format_memory(results: Results) -> list[str]:
