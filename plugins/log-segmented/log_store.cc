@@ -61,9 +61,9 @@ Status LogStore::Recover(kw_hard_state* hard_state, kw_log_bounds* bounds) {
   index_ = std::move(log.index);
   segments_.assign(log.segments.begin(), log.segments.end());
   const uint64_t next_number = pending_.segment->header.number + 1;
-  sizer_.emplace(kUrgentSegmentBytes, options_.segment_bytes,
-                 log.spare == nullptr ? 0 : log.spare->header.file_bytes, clock_.MonoNs());
-  const SegmentPool::Options pool_options{options_.directory, sizer_->bytes(), options_.ids,
+  pending_.sizer.emplace(kUrgentSegmentBytes, options_.segment_bytes,
+                         log.spare == nullptr ? 0 : log.spare->header.file_bytes, clock_.MonoNs());
+  const SegmentPool::Options pool_options{options_.directory, pending_.sizer->bytes(), options_.ids,
                                           options_.has_threads};
   pool_ = std::make_unique<SegmentPool>(file_system_, pool_options, next_number, std::move(log.spare), log_);
   pool_->Retire(std::move(log.leftovers));
@@ -268,8 +268,8 @@ Status LogStore::MakeRoom(uint64_t record_bytes, std::unique_lock<std::mutex>* l
   lock->lock();
   if (!status.ok()) return status;
 
-  sizer_->NoteFilled(pending_.segment->header.file_bytes, clock_.MonoNs());
-  pool_->Resize(sizer_->bytes());
+  pending_.sizer->NoteFilled(pending_.segment->header.file_bytes, clock_.MonoNs());
+  pool_->Resize(pending_.sizer->bytes());
   if (!queue_.empty() && !queue_.back()->encoder.closed()) CloseFlush(*queue_.back());
   pending_.segment = std::move(next);
   pending_.end_offset = kHeaderBytes;

@@ -105,6 +105,7 @@ class LogStore {
     SegmentRef segment;       // Where the next record goes:
     uint64_t end_offset = 0;  // only when no flush is forming.
     Chain chain;
+    std::optional<SegmentSizer> sizer;  // From Recover() on.
   };
 
   int32_t Refuse(int32_t code, const std::string& text) const;
@@ -140,7 +141,6 @@ class LogStore {
   } metrics_;
   std::unique_ptr<FileLock> lock_;
   std::unique_ptr<SegmentPool> pool_;
-  std::optional<SegmentSizer> sizer_;  // [log]
   std::unique_ptr<Salvage> maybe_salvage_;  // Between FindSalvage and Rebuild.
   struct {
     std::vector<uint8_t> bytes;   // [flusher] The last one that was taken, and is not written yet,

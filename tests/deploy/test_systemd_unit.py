@@ -14,7 +14,7 @@ UNIT = (paths.ROOT / "packaging/debian/keyway.service").read_text()
 # These functions of glibc use system calls with other names.
 WRAPPERS = {"execv", "gethostname", "getpagesize", "syscall"}
 # A node calls these only if root has started it.
-ONLY_AS_ROOT = {"fchown", "setfsuid", "setgroups", "setuid"}
+ONLY_AS_ROOT = {"fchown", "fchownat", "setfsuid", "setgroups", "setuid"}
 
 
 @functools.cache

@@ -29,6 +29,7 @@ FIGURES = [
     "seconds",
     "store_mib",
     *(row.figure for row in tables.REQUEST_ROWS + tables.CLUSTER_ROWS),
+    *(f"{load}.{name}" for load in tables.LOADS for name in tables.QUIET_COLUMNS),
     *(f"{fault}.{name}" for fault in FAULTS for name in ("writes", "median_ms", "p99_ms")),
 ]
 NO_HARM = {f"{fault}.{name}": 0 for fault in FAULTS for name in ("failed", *tables.HARMS)}
@@ -142,7 +143,7 @@ def test_a_group_without_results_for_all_servers_leaves_no_figure(publish_sample
     readme, sizing, page = publish_samples(samples)
 
     assert "777" not in readme + sizing + page and "Kubernetes nodes" not in readme
-    assert sizing.count(publish.NOT_MEASURED) == 2 and page.count(publish.NOT_MEASURED) == 6
+    assert sizing.count(publish.NOT_MEASURED) == 3 and page.count(publish.NOT_MEASURED) == 7
     assert "make run" in readme and "## Method" in page
 
 
