@@ -88,6 +88,21 @@ TEST_F(AuditTest, ShortLineFitsWhateverTheRequestHolds) {
   }
 }
 
+TEST_F(AuditTest, OnlyTheNamesOfAFailedRequestAreCut) {
+  const std::string name(900'000, 'x');
+  kw_observed request = {};
+  request.subject = request.role = Slice(name);
+  std::string accepted, refused;
+
+  AppendLine(request, &accepted);
+  request.code = KW_UNAUTHENTICATED;
+  AppendLine(request, &refused);
+
+  EXPECT_GT(accepted.size(), 2 * name.size());
+  EXPECT_LT(refused.size(), 1500U);
+  EXPECT_NE(refused.find(R"(xx\\...","role")"), std::string::npos) << refused;
+}
+
 TEST_F(AuditTest, ShortLineIsCompleteIfItFits) {
   const std::string key(7000, 'k');
   const kw_touch touch = {KW_TOUCH_WRITE, 0, Slice(key), {}};

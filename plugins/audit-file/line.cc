@@ -171,12 +171,16 @@ void AppendLimitedLine(const kw_observed& request, const Limits& limits, std::st
   AppendField(",\"traceparent\":", View({caller.address.ptr + caller.address.len, caller.trace_bytes}),
               limits, out);
   const bool is_setting = request.kind == KW_REQ_SETTING_SET || request.kind == KW_REQ_SETTING_RESET;
-  AppendField(is_setting ? ",\"setting\":" : ",\"subject\":", View(request.subject), limits, out);
+  // Any client can send a failing login, so its names must not rotate the earlier records away.
+  constexpr size_t kFailedNameBytesMax = 512;
+  Limits names = limits;
+  if (request.code != KW_OK) names.name_bytes = std::min(limits.name_bytes, kFailedNameBytesMax);
+  AppendField(is_setting ? ",\"setting\":" : ",\"subject\":", View(request.subject), names, out);
   if ((request.kind == KW_REQ_SETTING_SET || request.kind == KW_REQ_RULE_SET) && request.code == KW_OK) {
     out->append(",\"value\":");
     AppendText(View(request.setting_value), limits.key_bytes, out);
   }
-  AppendField(",\"role\":", View(request.role), limits, out);
+  AppendField(",\"role\":", View(request.role), names, out);
   AppendNumber(",\"id\":", request.id, out);
   uint64_t left_out = request.touches_left_out;
   left_out += AppendKeys(",\"reads\":[", KW_TOUCH_READ, request, limits, out);

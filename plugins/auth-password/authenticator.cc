@@ -174,7 +174,8 @@ void Authenticator::Answer(const Question& question) {
   }
   refused_passwords_.Add();
   log_.Warn("password_refused",
-            {{"user", RedactToken(View(evidence.primary))}, {"address", View(evidence.address)}});
+            {{"user", RedactToken(View(evidence.primary)).substr(0, 512)},
+             {"address", View(evidence.address)}});
   Refuse(question.completion, KW_UNAUTHENTICATED, "other: unknown user or wrong password");
 }
 
