@@ -123,8 +123,8 @@ def check_plugin(plugin, file, manifest, checks, engines=()):
              if test["verdict"] not in ("passed", "skipped")]  # fmt: skip
     if wrong:
         raise Refused(
-            f"plugin {plugin.id} fails {len(wrong)} of {len(tests)} tests; `keywayctl plugin test {file}` "
-            "shows the details:\n  " + advise_for_dist_toml("\n  ".join(wrong))
+            f"plugin {plugin.id} fails {len(wrong)} of {len(tests)} tests; `keywayctl plugin test` on its "
+            "library shows the details:\n  " + advise_for_dist_toml("\n  ".join(wrong))
         )
     return f"{checks.conformance}: {sum(test['verdict'] == 'passed' for test in tests)} tests passed"
 

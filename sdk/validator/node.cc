@@ -16,6 +16,12 @@
 namespace keyway::validator {
 namespace {
 
+std::string QuoteForShell(const std::string& word) {
+  std::string quoted = "'";
+  for (const char c : word) quoted += c == '\'' ? std::string("'\\''") : std::string(1, c);
+  return quoted + "'";
+}
+
 class Node : public ::testing::Test {
  protected:
   ~Node() override {
@@ -41,9 +47,10 @@ class Node : public ::testing::Test {
   // The plugin may refuse this certificate, so only the checking host judges the call.
   void PresentCertificate() const {
     const std::string& at = node_.directory();
-    const std::string command = NodeProcess::Program("keywayctl") + " --endpoints=https://" + client_ +
-                                " --cacert='" + at + "/ca.pem' --cert='" + at + "/node.pem' --key='" + at +
-                                "/node.key' get key >&2";
+    const std::string command = QuoteForShell(NodeProcess::Program("keywayctl")) + " --endpoints=https://" + client_ +
+                                " --cacert=" + QuoteForShell(at + "/ca.pem") + " --cert=" +
+                                QuoteForShell(at + "/node.pem") + " --key=" + QuoteForShell(at + "/node.key") +
+                                " get key >&2";
     (void)!std::system(command.c_str());
   }
   // At each port clients that stay: silent, in the middle of a request, with nonsense, and with lines that many simple
@@ -107,7 +114,7 @@ PROMISE(Node, StartsServesAndStops,
   if (!fault.empty()) FAIL() << fault;
   const std::string before = node_.State();
   if (!is_api && !is_encrypted) {
-    const std::string tool = NodeProcess::Program("keywayctl") + " --endpoints=" + client_ +
+    const std::string tool = QuoteForShell(NodeProcess::Program("keywayctl")) + " --endpoints=" + client_ +
                              " --command-timeout=" + std::to_string(flags.time_limit_s) + "s";
     std::string script = tool + " put key value >&2 && " + tool + " get key >&2";
     // An access policy may deny an anonymous client.

@@ -161,6 +161,17 @@ def test_nothing_is_taken_from_the_folders_above(unpacked, tmp_path):
         assert done.returncode == 1 and "use the complete archive" in done.stderr
 
 
+def test_the_validator_works_from_a_path_with_spaces_and_quotes(unpacked, tmp_path):
+    moved = shutil.copytree(unpacked, tmp_path / "it's my dir", symlinks=True)
+    plugin = moved / "lib/keyway/plugins/metrics-prometheus.so"
+
+    done = subprocess.run(
+        [moved / "bin/keywayctl", "plugin", "test", plugin], capture_output=True, text=True, check=False
+    )
+
+    assert done.returncode == 0 and re.search(r"passed +Node.StartsServesAndStops", done.stdout), done.stdout
+
+
 def test_the_page_on_distributions_works_with_it(unpacked, tmp_path):
     """It makes every format, and builds a second time with --locked."""
     distribution.write_files(tmp_path)
