@@ -61,7 +61,7 @@ Status LogStore::Recover(kw_hard_state* hard_state, kw_log_bounds* bounds) {
   index_ = std::move(log.index);
   segments_.assign(log.segments.begin(), log.segments.end());
   const uint64_t next_number = pending_.segment->header.number + 1;
-  pending_.sizer.emplace(kUrgentSegmentBytes, options_.segment_bytes,
+  pending_.sizer.emplace(kQuietSegmentBytes, options_.segment_bytes,
                          log.spare == nullptr ? 0 : log.spare->header.file_bytes, clock_.MonoNs());
   const SegmentPool::Options pool_options{options_.directory, pending_.sizer->bytes(), options_.ids,
                                           options_.has_threads};

@@ -259,6 +259,27 @@ TEST(SegmentPool, DroppedSegmentsOfAnEarlierSizeAreRemoved) {
   EXPECT_EQ(third->header.file_bytes, kSegmentBytesMin);
 }
 
+TEST(SegmentPool, SpareTakesOnlyASmallPartOfATightDisk) {
+  struct TightDisk : MemoryFileSystem {
+    Status FreeBytes(const std::string&, uint64_t* bytes) override {
+      *bytes = free_bytes;
+      return {};
+    }
+    uint64_t free_bytes = 20 << 20;
+  } disk;
+  SegmentPool pool(disk, {"/log", 8 << 20, RandomSegmentId, false}, 1, nullptr, Logger());
+  SegmentRef first, second;
+  pool.RunOnce();
+  ASSERT_TRUE(pool.Take(5000, &first).ok());
+  EXPECT_EQ(first->header.file_bytes, kUrgentSegmentBytes);
+
+  disk.free_bytes = 10 << 20;
+  pool.RunOnce();
+
+  EXPECT_EQ(disk.Paths().size(), 1u);
+  EXPECT_TRUE(pool.Take(5000, &second).ok());
+}
+
 TEST(SegmentPool, LogThatBeginsToWaitEndsTheFilling) {
   MemoryFileSystem disk;
   FlushCount flushes(&disk);

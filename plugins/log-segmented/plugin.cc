@@ -118,7 +118,7 @@ constexpr kw_config_field kFields[] = {
     {"dir", "path", nullptr,
      "Directory of the Raft log. It is created if it is missing. Use a disk with low fsync latency."},
     {"segment_bytes", "bytes(16384..2147483648)", "64MiB",
-     "Largest size of a segment file. Segments grow from 4 MiB with the write rate. Up to three spare segments are kept."},
+     "Largest size of a segment file. Segments grow from 16 MiB with the write rate. Up to three spare segments are kept."},
 };
 constexpr const char* kProvides[] = {KW_LOG_STORE, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};

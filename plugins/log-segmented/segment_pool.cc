@@ -21,6 +21,7 @@ constexpr uint64_t kFillBytes = 1 << 20;
 // blocks of their folio, three times.
 constexpr uint64_t kZerosBytes = 32 << 10;
 constexpr size_t kReserveMax = 2;
+constexpr uint64_t kFreePartsMin = 4;  // A new spare takes at most one such part of the free space.
 
 // The last step is left to be synced, with the header.
 Status FillWithZeros(File& file, const FillGoals& goals, uint64_t* file_bytes) {
@@ -247,14 +248,33 @@ Status SegmentPool::Remove(const std::vector<SegmentRef>& segments) {
   return {};
 }
 
-Status SegmentPool::Make(uint64_t number, SegmentRef maybe_old, SegmentRef* segment) {
-  const FillGoals goals = [this] {
+// A large spare that fills the disk, even for a moment, would stop the store. On a tight disk, the spare is small, or is
+// made only when the log waits for it.
+Status SegmentPool::Create(uint64_t number, SegmentRef* segment) {
+  const auto read_goal = [this] {
     std::lock_guard lock(mutex_);
     return Goal();
   };
-  if (maybe_old == nullptr) {
-    return CreateSegment(file_system_, options_.directory, options_.ids, number, goals, segment);
+  uint64_t bytes_max = UINT64_MAX, free_bytes = 0;
+  if (const FillGoal goal = read_goal(); !goal.is_urgent && goal.file_bytes > kUrgentSegmentBytes &&
+                                         file_system_.FreeBytes(options_.directory, &free_bytes).ok() &&
+                                         goal.file_bytes > free_bytes / kFreePartsMin) {
+    if (kUrgentSegmentBytes > free_bytes / kFreePartsMin) {
+      return Error(KW_RESOURCE_EXHAUSTED, options_.directory + ": the disk has only " + std::to_string(free_bytes) +
+                                              " free bytes, so no spare segment is prepared. Free some space");
+    }
+    bytes_max = kUrgentSegmentBytes;
   }
+  const FillGoals goals = [&] {
+    FillGoal goal = read_goal();
+    if (!goal.is_urgent) goal.file_bytes = std::min(goal.file_bytes, bytes_max);
+    return goal;
+  };
+  return CreateSegment(file_system_, options_.directory, options_.ids, number, goals, segment);
+}
+
+Status SegmentPool::Make(uint64_t number, SegmentRef maybe_old, SegmentRef* segment) {
+  if (maybe_old == nullptr) return Create(number, segment);
   uint64_t file_bytes = 0;
   if (Status status = maybe_old->file->Size(&file_bytes); !status.ok()) return status;
   // A segment that a reader still holds is never written to again: its file goes when it is closed.
@@ -262,7 +282,7 @@ Status SegmentPool::Make(uint64_t number, SegmentRef maybe_old, SegmentRef* segm
   // shorter: its size would change with its flushes.
   if (maybe_old.use_count() > 1 || file_bytes != maybe_old->header.file_bytes) {
     if (Status status = Remove({maybe_old}); !status.ok()) return status;
-    return CreateSegment(file_system_, options_.directory, options_.ids, number, goals, segment);
+    return Create(number, segment);
   }
   std::atomic_thread_fence(std::memory_order_acquire);
   const std::string spare = Path(kSpareName);

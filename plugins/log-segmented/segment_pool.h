@@ -79,6 +79,7 @@ class SegmentPool {
   void Step(std::unique_lock<std::mutex>& lock);
   void StepCheckpoint(std::unique_lock<std::mutex>& lock);
   Status Remove(const std::vector<SegmentRef>& segments);
+  Status Create(uint64_t number, SegmentRef* segment);
   Status Make(uint64_t number, SegmentRef maybe_old, SegmentRef* segment);
   std::string Path(const std::string& name) const { return options_.directory + "/" + name; }
 

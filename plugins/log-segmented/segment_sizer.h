@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // SegmentSizer chooses the size of the next segment by the log's write rate. A quiet log keeps little space ahead of its
-// entries, and a busy one changes files rarely. The size doubles at most once for each segment, so a short burst leaves no
-// large file behind. At a steady rate it stays the same, which lets the pool recycle files.
+// entries, and a busy one changes files rarely. The size doubles only after a segment of the current size has
+// filled, so the spare is no larger than the burst that caused it. At a steady rate it stays the same, which lets the pool recycle files.
 #pragma once
 
 #include <algorithm>
@@ -10,6 +10,9 @@
 #include <utility>
 
 namespace keyway::log_segmented {
+
+// A smaller spare would leave too little room for the log if something else fills the disk.
+inline constexpr uint64_t kQuietSegmentBytes = 16 << 20;
 
 class SegmentSizer {
  public:
@@ -27,7 +30,8 @@ class SegmentSizer {
     const auto estimate_fill_seconds = [&] {
       return seconds * static_cast<double>(bytes()) / static_cast<double>(filled_bytes);
     };
-    if (bytes() < bytes_max_ && estimate_fill_seconds() < kFillSecondsMin) ++doublings_;
+    if (bytes() < bytes_max_ && filled_bytes >= bytes() && estimate_fill_seconds() < kFillSecondsMin)
+      ++doublings_;
     while (doublings_ > 0 && estimate_fill_seconds() > kFillSecondsMax) --doublings_;
   }
 

@@ -34,6 +34,12 @@ TEST(SegmentSizer, KeepsOneSizeAtASteadyRate) {
   EXPECT_EQ(FillSegments(&sizer, &now_ns, 5, 400'000), (std::vector<uint64_t>{8, 16, 16, 16, 16}));
 }
 
+TEST(SegmentSizer, SmallerSegmentsThatWereMadeInAHurryDoNotCount) {
+  SegmentSizer sizer(4 << 20, 64 << 20, 0, 0);
+  for (uint64_t now_ns = 1; now_ns < 10; ++now_ns) sizer.NoteFilled(4 << 20, now_ns);
+  EXPECT_EQ(sizer.bytes(), 8U << 20);
+}
+
 TEST(SegmentSizer, ContinuesWithTheSizeOfTheRecoveredSpareWithinItsLimits) {
   EXPECT_EQ(SegmentSizer(4 << 20, 64 << 20, 17 << 20, 0).bytes(), 16U << 20);
   EXPECT_EQ(SegmentSizer(4 << 20, 64 << 20, 1 << 30, 0).bytes(), 64U << 20);

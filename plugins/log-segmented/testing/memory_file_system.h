@@ -18,7 +18,7 @@
 
 namespace keyway::log_segmented {
 
-class MemoryFileSystem final : public FileSystem {
+class MemoryFileSystem : public FileSystem {
  public:
   static constexpr size_t kSectorBytes = 512;
   enum class Survival { kNothing, kEverything, kRandom };
