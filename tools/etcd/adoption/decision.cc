@@ -68,6 +68,16 @@ std::string FindObstacle(const Report& source, const Reports& reports) {
     if (!member.is_learner && !reports.at(id).obstacle.empty())
       return absl::StrCat("the voter ", DescribeMember(member), " has given up: ", reports.at(id).obstacle);
   }
+  const auto other_users = ListVoters(source, [&](uint64_t id) {
+    const Report& voter = reports.at(id);
+    return voter.auth_revision == source.auth_revision && voter.auth_digest != source.auth_digest;
+  });
+  if (!other_users.empty()) {
+    return absl::StrCat("the users or roles of ", DescribeMember(source.members.at(source.member_id)),
+                        " differ from those of ", absl::StrJoin(other_users, " and "),
+                        ", so a copy is damaged. Start etcd again, find that copy by running `etcdctl user "
+                        "get` and `etcdctl role get` on each member, and replace its member");
+  }
   const auto differing = ListVoters(
       source, [&](uint64_t id) { return CompareCopies(source, reports.at(id)) == Comparison::kDifferent; });
   if (differing.empty()) return "";

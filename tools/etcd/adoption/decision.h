@@ -40,7 +40,9 @@ struct Report {
   EtcdPosition last = {};                      // The end of its log.
   uint64_t applied_index = 0;                  // The database has all entries up to this one.
   int64_t revision = 1, compact_revision = 0;  // Of the database.
-  EtcdMembers members = {};                    // As of `last`.
+  uint64_t auth_revision = 0,
+           auth_digest = 0;  // The digest covers the users' roles and the roles' permissions.
+  EtcdMembers members = {};  // As of `last`.
   std::vector<StoreFingerprint> fingerprints = {};
   ImportedData import = {};
   uint64_t verified_import = 0;  // The ID of the import that fits this member's disk and quota.

@@ -99,6 +99,17 @@ TEST(AdoptionDecision, NoMemberSealsIfAnyCopyDiffers) {
   EXPECT_EQ(RunChecks(&short_copy), std::vector(kVoters, Action::kRefuse));
 }
 
+TEST(AdoptionDecision, UsersAndRolesMustBeEqualAtTheSameAuthRevision) {
+  for (uint64_t damaged = 0; damaged < kVoters; ++damaged) {
+    Reports reports = MakeCleanReports({9, 9, 9});
+    reports[damaged].auth_digest = 1;
+    EXPECT_EQ(RunChecks(&reports), std::vector(kVoters, Action::kRefuse)) << damaged;
+  }
+  Reports behind = MakeCleanReports({5, 5, 9});
+  behind[2].auth_revision = behind[2].auth_digest = 1;
+  EXPECT_EQ(RunChecks(&behind), (std::vector{Action::kSeal, Action::kSeal, Action::kWait}));
+}
+
 TEST(AdoptionDecision, ACopyFromBeforeTheLastCompactionIsNamedAsUncompared) {
   Reports reports = MakeCleanReports({5, 9, 9});
   reports[2].compact_revision = 6;

@@ -79,7 +79,8 @@ absl::Status EtcdCopy::ReadDatabase(const MappedFile& file, EtcdClusterSources* 
   std::string error;
   if (!database_.Open(file.bytes(), &error)) return absl::DataLossError(database_path_ + ": " + error);
   sources->buckets.clear();
-  for (const char* name : {"meta", "cluster", "members", "members_removed", "alarm"}) {
+  for (const char* name :
+       {"meta", "cluster", "members", "members_removed", "alarm", "auth", "authUsers", "authRoles"}) {
     const auto keep = [&items = sources->buckets[name]](std::string_view key, std::string_view value) {
       return items.emplace(key, value).second;
     };
@@ -95,7 +96,30 @@ absl::Status EtcdCopy::ReadDatabase(const MappedFile& file, EtcdClusterSources* 
         "on it "
         "first, or use `keywayctl migrate`");
   }
+  ReadAuthState(sources->buckets);
   return ReadRevisions(sources->buckets);
+}
+
+// The digest ignores the order of the fields. It also leaves out passwords, which each member of etcd 3.4 hashed with a
+// salt of its own.
+void EtcdCopy::ReadAuthState(const EtcdBuckets& buckets) {
+  constexpr uint32_t kUserRolesField = 3, kRolePermissionsField = 2;
+  const auto& auth = buckets.at("auth");
+  const auto revision = auth.find("authRevision");
+  const bool has_revision = revision != auth.end() && revision->second.size() >= sizeof(uint64_t);
+  report_.auth_revision = has_revision ? ReadBigEndian64(revision->second.data()) : 0;
+  report_.auth_digest = 0;
+  const auto add_bucket = [&](const char* bucket, uint32_t compared_field) {
+    for (const auto& [name, message] : buckets.at(bucket)) {
+      const uint32_t name_crc = kw_crc32c(compared_field, name.data(), name.size());
+      report_.auth_digest += name_crc;
+      VisitMessageFields(message, [&](uint32_t field, uint64_t /*number*/, std::string_view value) {
+        if (field == compared_field) report_.auth_digest += kw_crc32c(name_crc, value.data(), value.size());
+      });
+    }
+  };
+  add_bucket("authUsers", kUserRolesField);
+  add_bucket("authRoles", kRolePermissionsField);
 }
 
 absl::Status EtcdCopy::ReadRevisions(const EtcdBuckets& buckets) {

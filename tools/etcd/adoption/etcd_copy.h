@@ -55,6 +55,7 @@ class EtcdCopy {
  private:
   absl::Status ReadDatabase(const MappedFile& file, EtcdClusterSources* sources);
   absl::Status ReadRevisions(const EtcdBuckets& buckets);
+  void ReadAuthState(const EtcdBuckets& buckets);
   absl::Status ReadAlarms(const EtcdBuckets& buckets);
   absl::Status ReadMembers(const Options& options, const EtcdClusterSources& sources);
 

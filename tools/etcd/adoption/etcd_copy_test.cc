@@ -251,6 +251,22 @@ TEST_F(EtcdFiles, AFingerprintIgnoresTheProgressOfACompactionAndLaterRevisions) 
   EXPECT_FALSE(compute().Matches(expected));
 }
 
+TEST_F(EtcdFiles, TheAuthDigestCoversGrantsButNotPasswords) {
+  const auto compute = [this](const std::string& user, const std::string& role) {
+    buckets["authUsers"]["u"] = user;
+    buckets["authRoles"]["r"] = role;
+    EXPECT_EQ(Open(), absl::OkStatus());
+    return copy->report().auth_digest;
+  };
+  buckets["auth"]["authRevision"] = BigEndianBytes(7);
+  const std::string grant = BytesField(3, "r"), one = BytesField(2, "/one"), two = BytesField(2, "/two");
+  const uint64_t expected = compute(BytesField(2, "salt") + grant, one + two);
+  EXPECT_EQ(copy->report().auth_revision, 7U);
+  EXPECT_EQ(compute(BytesField(2, "pepper") + grant, two + one), expected);
+  EXPECT_NE(compute(grant + BytesField(3, "root"), one + two), expected);
+  EXPECT_NE(compute(grant, one + BytesField(2, "/twp")), expected);
+}
+
 TEST_F(EtcdFiles, TheRevisionAndTheEstimateComeFromAFewLeaves) {
   for (uint64_t revision = 2; revision <= 1001; ++revision) AddKey(revision, "key", std::string(4200, 'v'));
   ASSERT_EQ(Open(), absl::OkStatus());

@@ -22,8 +22,8 @@ inline constexpr int kReportFormat = 2;
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(EtcdMember, name, peer_urls, is_learner)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ImportedData, id, term, store_bytes, log_bytes, engine)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Report, cluster_id, member_id, term, last, applied_index, revision,
-                                   compact_revision, members, fingerprints, import, verified_import, obstacle,
-                                   is_sealed)
+                                   compact_revision, auth_revision, auth_digest, members, fingerprints,
+                                   import, verified_import, obstacle, is_sealed)
 
 }  // namespace etcd_flags
 }  // namespace keyway
