@@ -19,8 +19,8 @@ std::string OfferPoint(const BackupChain::Point& point) {
 
 // Returns whether `later` took over from `earlier` although no label or record links them, as in release 0.4.
 bool HasTakenOver(const BackupHistory& later, const BackupHistory& earlier) {
+  if (FollowsByJump(later, earlier)) return true;
   if (later.cluster != 0 && later.cluster == earlier.cluster) {
-    if (!earlier.is_labeled && IsRevisionJump(earlier.last.revision, later.first.revision)) return true;
     // Twins differ only in their incarnations.
     if (later.record.empty() || later.record.back().kind == ForkKind::kUnknown)
       return later.lineage != earlier.lineage || (!earlier.is_labeled && earlier.marks.empty());
@@ -153,8 +153,11 @@ class ChainChooser {
     };
     if (has_rival()) return false;
     folder_.ReadOrigin(own);  // This takes a download, and the record can only add rivals.
-    return !has_rival() &&
-           std::ranges::none_of(others, [&](BackupHistory* other) { return MayHaveRunBeside(*own, other); });
+    return !has_rival() && std::ranges::none_of(others, [&](BackupHistory* other) {
+      // The descendants of a labeled history name it in their records.
+      return (other->is_labeled && MayHaveBegunEmptyAfter(folder_, *own, *other)) ||
+             MayHaveRunBeside(*own, other);
+    });
   }
 
   const BackupHistory* ChooseHistory() {

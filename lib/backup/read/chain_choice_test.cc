@@ -181,6 +181,50 @@ TEST_F(ChainChoiceTest, SuggestsTheDataFromBeforeEmptyStarts) {
   EXPECT_TRUE(choice_.notes.empty());
 }
 
+// A new cluster has no record while a member is absent. It gets its label later, and its first chains may expire.
+TEST_F(ChainChoiceTest, NeverSuggestsAnUnknownOriginOverEarlierData) {
+  Add({.time_s = 1, .steps = {{2}, {3}}});
+  for (const TestChain& later : std::vector<TestChain>{{.history = 0, .time_s = 5},
+                                                       {.history = 2, .time_s = 5, .steps = {{6}}},
+                                                       {.history = 2, .time_s = 5, .revision = 5000}}) {
+    Add(later);
+    List();
+    SetOrigin(0, ForkKind::kBootstrap, "a=url");
+    SetOrigin(1, ForkKind::kUnknown, "a=url");
+    BackupHistory& unknown = folder_.histories[1];
+    for (const HistoryRecord& record : {HistoryRecord(unknown.record), HistoryRecord()}) {
+      unknown.record = record;
+      EXPECT_EQ(Choose({.members = {"a", "a=url"}}), 0);
+      EXPECT_TRUE(Says("No history is suggested") && Says("descends from history 1.") && !Says("likely"));
+      EXPECT_NE(Choose({.histories = {{unknown.id}}}), 0);
+      EXPECT_TRUE(Says("may have begun empty") && Says("\n  history 1 of"));
+      EXPECT_EQ(Choose({.histories = {{1}}}), 3);
+      EXPECT_TRUE(choice_.notes.empty());
+    }
+    const std::string prefix = continuous::MakeChainPrefix(1, 1000 * chain_count_);
+    for (const BackupPlace::File& file : folder_.listing) {
+      if (file.name.starts_with(prefix)) std::filesystem::remove(directory_ + "/" + file.name);
+    }
+  }
+}
+
+TEST_F(ChainChoiceTest, ARecoveryOfAnUnknownOriginReplacesOnlyItsAncestors) {
+  Add({.time_s = 1, .steps = {{2}, {3}}});
+  Add({.history = 3, .parent = 2, .time_s = 8, .revision = 2});
+  List();
+  for (size_t i = 0; i < 2; ++i) SetOrigin(i, ForkKind::kUnknown, "a=url");
+  HistoryRecord& record = folder_.histories[1].record;
+  record = {{.id = 2}, {.id = 3, .kind = ForkKind::kRecovery}};
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("No history is suggested"));
+  EXPECT_EQ(Choose({.histories = {{3}}}), 2);
+  EXPECT_TRUE(Says("history 3 may have begun empty"));
+
+  record.insert(record.begin(), {.id = 1});
+  EXPECT_EQ(Choose({}), 2);
+  EXPECT_FALSE(Says("empty"));
+}
+
 TEST_F(ChainChoiceTest, SuggestsTheConfiguredMembersAndOtherwiseTheLastWriter) {
   Add({.time_s = 1, .steps = {{2}, {6}}});
   Add({.history = 2, .parent = 1, .time_s = 5, .revision = 2, .steps = {{8}}, .cluster = 2});
@@ -355,6 +399,7 @@ TEST_F(ChainChoiceTest, OldChainsGetTheirHistoryFromLineageIncarnationsAndJumps)
   for (const std::string& path : overlapping) std::filesystem::remove(path);
   List();
   EXPECT_EQ(Choose({}), kJumped + 1);
+  EXPECT_FALSE(Says("empty"));
 }
 
 TEST_F(ChainChoiceTest, AnUpgradedClusterKeepsItsOldChains) {

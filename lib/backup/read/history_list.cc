@@ -13,10 +13,21 @@
 namespace keyway {
 namespace {
 
-// Returns the histories with data that were in the folder when `history` began empty, the oldest first.
-std::vector<const BackupHistory*> ListEarlierData(const BackupFolder& folder, const BackupHistory& history) {
+std::vector<const continuous::Branch*> MakeTree(const BackupFolder& folder) {
   std::vector<const continuous::Branch*> tree;
   for (const BackupHistory& each : folder.histories) tree.push_back(&each);
+  return tree;
+}
+
+// Returns whether `other` began before `history`, may have data, and has no known ancestor in common with it.
+bool IsEarlierStranger(const BackupFolder& folder, const BackupHistory& history, const BackupHistory& other) {
+  return other.first.time_ms < history.first.time_ms && other.last.revision != 1 &&
+         !AreRelated(MakeTree(folder), history, other);
+}
+
+// Returns the histories with data that were in the folder when `history` began empty, the oldest first.
+std::vector<const BackupHistory*> ListEarlierData(const BackupFolder& folder, const BackupHistory& history) {
+  const std::vector<const continuous::Branch*> tree = MakeTree(folder);
   std::vector<const BackupHistory*> earlier;
   for (const BackupHistory& each : folder.histories) {
     if (BeganEmptyAfter(tree, history, each)) earlier.push_back(&each);
@@ -129,23 +140,51 @@ std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
            "\n  The last one may have begun empty, but its backup is unreadable. If it is encrypted, add "
            "--encryption-key-file.";
   }
+  for (const BackupHistory* const other : histories) {
+    if (!MayHaveBegunEmptyAfter(*folder, *likely, *other)) continue;
+    return absl::StrCat(
+        text, "\n  No history is suggested, because history ", doctor::HexId(likely->id),
+        " may have begun empty: its backups do not show that it descends from history ",
+        doctor::HexId(other->id),
+        ". Compare the keys. If the members restarted on empty disks, choose the history before that.");
+  }
   return absl::StrCat(text, "\n  The likely choice is --history=", doctor::HexId(likely->id), ", because ",
                       reason, ".");
 }
 
 std::string WarnOfEmptyStart(BackupFolder* folder, BackupHistory* history) {
-  if (history->parent != 0 || history == &folder->histories.front()) return "";  // This saves a download.
+  const auto is_stranger = [&](const BackupHistory& each) {
+    return IsEarlierStranger(*folder, *history, each);
+  };
+  if (std::ranges::none_of(folder->histories, is_stranger)) return "";  // This saves a download.
   folder->ReadOrigin(history);
   HistoryList earlier;
   const std::vector<const BackupHistory*> found = ListEarlierData(*folder, *history);
   for (BackupHistory& each : folder->histories) {
-    if (std::ranges::count(found, &each) != 0 && each.EndsBefore(*history)) earlier.push_back(&each);
+    const bool may_be_lost =
+        std::ranges::count(found, &each) != 0 || MayHaveBegunEmptyAfter(*folder, *history, each);
+    if (may_be_lost && each.EndsBefore(*history)) earlier.push_back(&each);
   }
   if (earlier.empty()) return "";
-  return "history " + doctor::HexId(history->id) + " began empty at " +
-         FormatPointInTime(history->first.time_ms) +
-         ", and lacks the earlier data. For that data, use --history with one of these:" +
-         DescribeHistories(*folder, earlier);
+  const std::string start = FormatPointInTime(history->first.time_ms);
+  const std::string fact = found.empty() ? " may have begun empty by " + start +
+                                               ": its backups do not show that it has the earlier data"
+                                         : " began empty at " + start + ", and lacks the earlier data";
+  return "history " + doctor::HexId(history->id) + fact +
+         ". For that data, use --history with one of these:" + DescribeHistories(*folder, earlier);
+}
+
+bool MayHaveBegunEmptyAfter(const BackupFolder& folder, const BackupHistory& history,
+                            const BackupHistory& earlier) {
+  const HistoryRecord& record = history.record;
+  const bool is_origin_known = (!record.empty() && record.front().kind == ForkKind::kBootstrap) ||
+                               std::ranges::count(record, ForkKind::kRestore, &Fork::kind) != 0;
+  return !is_origin_known && IsEarlierStranger(folder, history, earlier) && !FollowsByJump(history, earlier);
+}
+
+bool FollowsByJump(const BackupHistory& later, const BackupHistory& earlier) {
+  return later.cluster != 0 && later.cluster == earlier.cluster && !earlier.is_labeled &&
+         IsRevisionJump(earlier.last.revision, later.first.revision);
 }
 
 bool IsForcedAlone(const BackupHistory& history) {

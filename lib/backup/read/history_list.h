@@ -17,12 +17,20 @@ using HistoryList = std::vector<BackupHistory*>;
 std::string DescribeHistories(const BackupFolder& folder, const HistoryList& histories);
 
 // Reads the origins and the keys of the histories, and returns their lines and one that suggests the likely history.
-// `members` is RestoreTarget::members.
+// If that history may have begun empty, the last line says so instead. `members` is RestoreTarget::members.
 std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
                            const std::set<std::string>& members);
 
-// Returns a warning if the history began empty after one with data, and otherwise an empty string.
+// Returns a warning if the history began empty after one with data, or may have. Otherwise it returns an empty string.
 std::string WarnOfEmptyStart(BackupFolder* folder, BackupHistory* history);
+
+// Returns whether the origin of `history` is unknown, and nothing shows that it has the data of `earlier`. A new cluster
+// records its origin only once all members have joined. Call BackupFolder::ReadOrigin() for `history` first.
+bool MayHaveBegunEmptyAfter(const BackupFolder& folder, const BackupHistory& history,
+                            const BackupHistory& earlier);
+
+// Returns whether a revision jump links `later` to an unlabeled history of its cluster, as after a restore in release 0.4.
+bool FollowsByJump(const BackupHistory& later, const BackupHistory& earlier);
 
 // Returns whether force_new_cluster has started the history, and it has no other member.
 bool IsForcedAlone(const BackupHistory& history);
