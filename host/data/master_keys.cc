@@ -139,7 +139,8 @@ std::string FindClearLeftovers(const Config& config) {
   found.pop_back();
   return absl::StrCat(
       "[encryption] is on, but these directories hold old data in clear text:", found,
-      ". Move them elsewhere, or delete them if you no longer need that data. Nothing was changed");
+      ". They may hold the only copy of some writes, such as those that a restored backup lacks. "
+      "Move them to a safe place, such as an encrypted disk, and start again. Nothing was changed");
 }
 
 }  // namespace keyway

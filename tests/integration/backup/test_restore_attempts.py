@@ -4,7 +4,9 @@
 import json
 import os
 import pty
+import resource
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -13,7 +15,7 @@ from harness import paths
 from harness.auto import make_auto_cluster, wait_for_voters
 from harness.backups import restore
 from harness.cluster import wait_until
-from harness.ctl import ctl
+from harness.ctl import ctl, run_keywayctl
 from harness.encryption import new_key, start_and_fail
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -116,6 +118,67 @@ def test_replace_keeps_the_earlier_data_and_needs_a_stopped_member_and_a_good_ba
         (earlier / name / "removed-1").rename(node.data_dir / name)
     node.start().wait_ready()
     assert node.client.get(b"newer").kvs
+
+
+def read_files(folder):
+    return {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
+
+
+def test_replace_checks_the_configuration_before_it_moves_anything(make_cluster, backup):
+    node = make_cluster(1, tls="0", encryption="1").one
+    node.stop()
+    node.cluster.master_key_file.unlink()
+    before = read_files(node.data_dir)
+
+    said = restore(node, backup, "--replace", code=1)
+
+    assert "encryption.key_file" in said and "Nothing was changed" in said and "removed-1" not in said
+    assert read_files(node.data_dir) == before
+
+
+@pytest.mark.parametrize("failure", ["write fails", "keywayd is killed"])
+def test_replace_puts_the_earlier_data_back_after_a_failure(make_cluster, backup, failure):
+    node = make_cluster(1, tls="0", encryption="1").one
+    node.client.put(b"newer", b"1")
+    node.stop()
+    token = node.data_dir / "cluster-token"
+    token.write_text("the earlier token")
+    before = {name: read_files(node.data_dir / name) for name in ("storage", "log")}
+    if (
+        failure == "keywayd is killed"
+    ):  # The key command ends its parent, and leaves a file as a partial restore does.
+        node.encryption = [
+            f'key_command = ["sh", "-c", "touch {node.data_dir}/storage/partial; kill -9 $PPID"]'
+        ]
+    config = node.directory / "restore.toml"
+    config.write_text(node.config())
+
+    def limit_file_size():
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (4096, 4096))
+
+    words = ["snapshot", "restore", backup, "--replace", "--config", config]
+    said = run_keywayctl(*words, code=1, preexec_fn=limit_file_size).stderr
+
+    assert "The earlier data is back in place" in said
+    assert {name: read_files(node.data_dir / name) for name in before} == before
+    assert token.read_text() == "the earlier token"
+    token.unlink()
+    node.encryption = [f'key_file = "{node.cluster.master_key_file}"']
+    node.start().wait_ready()
+    assert node.client.get(b"newer").kvs
+
+
+def test_clear_text_that_replace_set_aside_is_not_offered_for_deletion(make_cluster, backup, tmp_path):
+    node = make_cluster(1, tls="0", encryption="0").one
+    node.stop()
+    (tmp_path / "master.key").write_text(new_key())
+    node.encryption = [f'key_file = "{tmp_path / "master.key"}"']
+    restore(node, backup, "--replace")
+
+    said = start_and_fail(node, 1).rpartition("hold old data in clear text")[2]
+
+    assert "storage/removed-1" in said and "the only copy" in said and "delete" not in said
 
 
 @pytest.mark.parametrize("put_back", [shutil.move, copy_over], ids=["moved", "copied"])

@@ -337,45 +337,49 @@ void WriteMemberStamp(const fs::path& data_directory) {
   }
 }
 
+// Lets keywayd check what only it can know, such as the plugins that are linked into it. It prints the faults itself, and
+// `is_valid` receives its verdict. Returns an error text.
+std::string CheckWithServer(const RestoreFlags& flags, bool* is_valid) {
+  std::vector<std::string> words = {"--restore", "--check-config", "--config", flags.config_file};
+  if (!flags.data_directory.empty()) words.insert(words.end(), {"--data-dir", flags.data_directory});
+  Keywayd check;
+  std::string error = check.Start(words);
+  *is_valid = error.empty() && check.Succeeds();
+  return error;
+}
+
 // `said` receives the new cluster's ID and voters.
 std::string Restore(BackupState* state, const RestoreFlags& flags, const ProgressCallback& on_progress,
                     Keywayd::Said* said) {
-  std::vector<std::string> words = {"--restore", "--log-level", "error"};
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
   if (error.empty()) error = CheckState(flags);
+  bool is_valid = true;
+  if (error.empty() && flags.replaces_data && CanCheckBeforeRestore(flags)) error = CheckWithServer(flags, &is_valid);
+  if (error.empty() && !is_valid) error = "correct the errors in " + flags.config_file + ". Nothing was changed";
   RestoreRecords records(state);
   on_progress("preparing", 0, 0);
   if (error.empty()) error = records.Prepare(store);
   if (!error.empty()) return error;
   const absl::StatusOr<MemberDirectories> directories = FindMemberDirectories(flags);
   error = directories.ok() ? TakePlace(store, *directories, flags) : MessageOf(directories.status());
-  if (error.empty() && flags.replaces_data) error = ReplaceMemberData(*directories);
   if (!error.empty()) return error;
   std::signal(SIGPIPE, SIG_IGN);  // It says why it ends.
-  Keywayd keywayd;
-  if (flags.config_file.empty()) {
-    error = keywayd.StartWith(text, words);
-  } else {
-    if (!flags.data_directory.empty()) words.insert(words.end(), {"--data-dir", flags.data_directory});
-    words.insert(words.end(), {"--config", flags.config_file});
-    error = keywayd.Start(words);
-  }
-  if (!error.empty()) return error;
-  error = Sender(&keywayd, on_progress).SendAll(state, &records, flags);
-  return error.empty() ? keywayd.ReadUntil("done", said) : error;
-}
-
-// Lets keywayd check what only it can know, such as the plugins that are linked into it. It prints the faults itself.
-std::string CheckWithServer(const RestoreFlags& flags) {
-  std::vector<std::string> words = {"--restore", "--check-config", "--config", flags.config_file};
-  if (!flags.data_directory.empty()) words.insert(words.end(), {"--data-dir", flags.data_directory});
-  Keywayd check;
-  std::string error = check.Start(words);
-  if (error.empty() && !check.Succeeds()) {
-    std::fprintf(stderr, "Warning: correct the errors in %s before the real restore.\n", flags.config_file.c_str());
-  }
-  return error;
+  const auto write_data = [&] {
+    std::vector<std::string> words = {"--restore", "--log-level", "error"};
+    Keywayd keywayd;  // Its destructor waits for the process.
+    std::string fault;
+    if (flags.config_file.empty()) {
+      fault = keywayd.StartWith(text, words);
+    } else {
+      if (!flags.data_directory.empty()) words.insert(words.end(), {"--data-dir", flags.data_directory});
+      words.insert(words.end(), {"--config", flags.config_file});
+      fault = keywayd.Start(words);
+    }
+    if (fault.empty()) fault = Sender(&keywayd, on_progress).SendAll(state, &records, flags);
+    return fault.empty() ? keywayd.ReadUntil("done", said) : fault;
+  };
+  return flags.replaces_data ? ReplaceMemberData(*directories, write_data) : write_data();
 }
 
 // Adds the members of the new cluster, so that a restore does not pass over their own backups.
@@ -453,8 +457,12 @@ std::string ExtendBump(int64_t highest, FoundBackup* found, int64_t* bump) {
 // Checks the member's settings without touching its directory, which may still be in use.
 int RunDryRestore(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
   std::string text, error = flags.config_file.empty() ? ConfigOf(flags, &text) : StorePath(flags, &text);
-  if (error.empty() && !flags.config_file.empty()) error = CheckWithServer(flags);
+  bool is_valid = true;
+  if (error.empty() && !flags.config_file.empty()) error = CheckWithServer(flags, &is_valid);
   if (!error.empty()) return Fail(kError, error);
+  if (!is_valid) {
+    std::fprintf(stderr, "Warning: correct the errors in %s before the real restore.\n", flags.config_file.c_str());
+  }
   error = CheckState(flags);
   if (!error.empty()) std::fprintf(stderr, "Warning: for the real restore, %s.\n", error.c_str());
   ReportDryRun(context, flags, found);

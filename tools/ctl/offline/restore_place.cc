@@ -92,6 +92,51 @@ std::error_code MoveIntoSubdirectory(const fs::path& directory, const std::strin
   return code;
 }
 
+// Undoes MoveIntoSubdirectory(), even an incomplete one.
+std::error_code MoveOutOfSubdirectory(const fs::path& subdirectory) {
+  std::error_code code;
+  const fs::path directory = subdirectory.parent_path();
+  for (const fs::path& entry : layout::ListEntries(subdirectory, "", &code)) {
+    if (!code) fs::rename(entry, directory / entry.filename(), code);
+  }
+  if (!code) fs::remove(subdirectory, code);
+  if (!code) code.assign(layout::SyncPath(directory, O_DIRECTORY), std::generic_category());
+  return code;
+}
+
+// Moves the earlier data out of the subdirectories `kept`. Returns the sentences that tell the operator where it is.
+std::string PutDataBack(std::vector<std::string> kept) {
+  for (; !kept.empty(); kept.pop_back()) {
+    if (const std::error_code code = MoveOutOfSubdirectory(kept.back())) {
+      return "The earlier data could not be put back: " + code.message() +
+             ". Before you start the member, move the files in " + doctor::Joined(kept, " and ") +
+             " up one level. The files that are already there belong to the same data";
+    }
+  }
+  return "The earlier data is back in place";
+}
+
+// Deletes what a failed restore wrote. All earlier files must have been set aside. Returns an error text.
+std::string DeleteFailedRestore(const MemberDirectories& directories) {
+  if (IsDirectoryInUse(directories.store) || IsDirectoryInUse(directories.log))
+    return "another process uses the directories";
+  for (const fs::path& directory : {directories.store, directories.log}) {
+    std::error_code code;
+    for (const fs::path& entry : layout::ListPluginEntries(directory, &code)) {
+      if (!code) fs::remove_all(entry, code);
+    }
+    if (code) return "cannot clear " + directory.string() + ": " + code.message();
+  }
+  return "";
+}
+
+// Returns an error text. A missing file is no error.
+std::string RenameIfPresent(const std::string& from, const std::string& to) {
+  if (::rename(from.c_str(), to.c_str()) == 0 || errno == ENOENT) return "";
+  const std::string cause = std::strerror(errno);
+  return "cannot rename " + from + " to " + to + ": " + cause;
+}
+
 }  // namespace
 
 absl::StatusOr<MemberDirectories> FindMemberDirectories(const RestoreFlags& flags) {
@@ -161,28 +206,58 @@ absl::StatusOr<std::vector<std::string>> SetDataAside(const MemberDirectories& d
     name = std::string(entry_names::kSetAsidePrefix) + std::to_string(number);
   std::vector<std::string> kept;
   for (const fs::path& directory : {log, store}) {
-    if (layout::ListPluginEntries(directory, nullptr).empty()) continue;
-    if (code = MoveIntoSubdirectory(directory, name); code)
+    // A directory that cannot be listed must not count as empty, because a failed restore clears it.
+    if (layout::ListPluginEntries(directory, &code).empty() && !code) continue;
+    code = MoveIntoSubdirectory(directory, name);
+    if (std::error_code ignored; !code || fs::exists(directory / name, ignored))
+      kept.push_back(directory / name);
+    if (code) {
       return absl::FailedPreconditionError("cannot move the files in " + directory.string() + ": " +
-                                           code.message());
-    kept.push_back(directory / name);
+                                           code.message() + ". " + PutDataBack(kept));
+    }
   }
   return kept;
 }
 
-std::string ReplaceMemberData(const MemberDirectories& directories) {
+bool CanCheckBeforeRestore(const RestoreFlags& flags) {
+  if (flags.config_file.empty()) return false;
+  const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
+  return !member.ok() || std::ranges::all_of(member->needed_files, [&](const std::string& file) {
+    std::error_code code;
+    if (!fs::exists(file, code)) return true;
+    return !fs::is_other(file, code) && (::geteuid() != 0 || OwnerCanRead(member->data_dir, file));
+  });
+}
+
+std::string ReplaceMemberData(const MemberDirectories& directories,
+                              const std::function<std::string()>& restore) {
   const absl::StatusOr<std::vector<std::string>> kept = SetDataAside(directories);
-  if (!kept.ok() || kept->empty()) return MessageOf(kept.status());
+  if (!kept.ok()) return MessageOf(kept.status());
+  if (kept->empty()) return restore();
   std::fprintf(
       stderr,
       "Note: the earlier data is now in %s. It may be the only copy of the writes that the backup lacks.\n",
       doctor::Joined(*kept, " and ").c_str());
   // A saved token would override the configured one, which the restored members must share.
-  const fs::path token = directories.data / "cluster-token";
-  const fs::path old_token = token.string() + "." + fs::path(kept->front()).filename().string();
-  if (::rename(token.c_str(), old_token.c_str()) == 0 || errno == ENOENT) return "";
-  const std::string cause = std::strerror(errno);
-  return "cannot rename " + token.string() + ": " + cause;
+  const std::string token = directories.data / "cluster-token";
+  const std::string old_token = token + "." + fs::path(kept->front()).filename().string();
+  std::error_code code;
+  const bool has_token = fs::exists(fs::symlink_status(token, code));
+  std::string error = RenameIfPresent(token, old_token);
+  if (!error.empty()) return error + ". " + PutDataBack(*kept);
+  if (error = restore(); error.empty()) return "";
+
+  if (const std::string fault = DeleteFailedRestore(directories); !fault.empty()) {
+    error += ". The earlier data could not be put back: " + fault + ". It is in " +
+             doctor::Joined(*kept, " and ") +
+             ". To put it back, stop the member, move everything except removed-N out of " +
+             directories.store.string() + " and " + directories.log.string() +
+             ", and move the earlier files up one level";
+    return has_token ? error + ". Also rename " + old_token + " to " + token : error;
+  }
+  error += ". " + PutDataBack(*kept);
+  const std::string fault = has_token ? RenameIfPresent(old_token, token) : "";
+  return fault.empty() ? error : error + ". Rename its token before you start the member: " + fault;
 }
 
 }  // namespace keyway::ctl

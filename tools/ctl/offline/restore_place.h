@@ -4,6 +4,7 @@
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -27,7 +28,13 @@ std::string TakePlace(std::filesystem::path store, const MemberDirectories& dire
 // Moves a stopped member's store and log into subdirectories that it ignores, and returns their paths.
 absl::StatusOr<std::vector<std::string>> SetDataAside(const MemberDirectories& directories);
 
-// Does the work of --replace, and prints where the earlier data is. Returns an error text.
-std::string ReplaceMemberData(const MemberDirectories& directories);
+// Returns whether `keywayd --check-config` can read the member's key and plugins as a restore does. It would drain a pipe, and
+// it acts as the data's owner even if the restore stays root.
+bool CanCheckBeforeRestore(const RestoreFlags& flags);
+
+// Does the work of --replace: sets the data aside, prints where it is, and calls `restore`. If that fails, this function deletes
+// what it wrote and puts the earlier data back. `restore` must leave no process behind. Both return an error text.
+std::string ReplaceMemberData(const MemberDirectories& directories,
+                              const std::function<std::string()>& restore);
 
 }  // namespace keyway::ctl
