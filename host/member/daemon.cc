@@ -310,7 +310,7 @@ class Daemon {
     if (status.ok()) options_.on_started();
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
     const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &running.time_keeper, &logger_);
-    if (status.ok()) restart_monitor_->Start(*keys_.table());
+    if (status.ok()) restart_monitor_->Start(*keys_.table(), (plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0);
     int code = status.ok() ? WaitForEnd(&node, running.memory, &readiness, swap) : Fail(status);
     restart_monitor_->Stop();
     signals_.end_within(kShutdownLimitS);

@@ -13,9 +13,11 @@
 #include <system_error>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "host/common/installation.h"
 #include "host/common/restart_check.h"
+#include "host/data/directory_files.h"
 #include "host/data/master_keys.h"
 #include "host/start/path_options.h"
 #include "host/start/start_policy.h"
@@ -51,18 +53,37 @@ bool HasDeniedInput(const Config& config, const PluginSet& plugins) {
   return std::ranges::any_of(paths, IsAccessDenied);
 }
 
+// Only the directories in use have all of the member's writes, so a copy is a fault too.
+std::string FindDirectoryFault(const Config& config, const PluginSet& plugins,
+                               const RestartCheckRequest& request) {
+  std::string changes;
+  for (const PluginDirectory& directory : ListPluginDirectories(config, plugins.PluginOptions())) {
+    const std::string& in_use = directory.kind == "storage" ? request.store_dir : request.log_dir;
+    std::error_code code;
+    const std::filesystem::path next = std::filesystem::absolute(directory.path, code);
+    if (in_use.empty() || next == in_use || std::filesystem::equivalent(next, in_use, code)) continue;
+    if (request.has_left_root && IsAccessDenied(next)) continue;
+    absl::StrAppend(&changes, changes.empty() ? "" : ", and ", "[", directory.kind, "] would use ",
+                    next.string(), ", but its data is in ", in_use);
+  }
+  if (changes.empty()) return "";
+  return changes + ". Check [node] data_dir and the options `dir`. To move the data, stop the member first";
+}
+
 }  // namespace
 
 std::optional<RestartCheckRequest> RestartCheckRequest::ReadFromEnvironment() {
   std::optional<std::vector<std::string>> words = ReadQuotedWords(kRestartCheckVariable);
   if (!words) return std::nullopt;
-  words->resize(3);
-  return RestartCheckRequest{words->at(0), words->at(1) == "pipe", words->at(2) == "root"};
+  words->resize(5);
+  return RestartCheckRequest{words->at(0), words->at(1) == "pipe", words->at(2) == "root", words->at(3),
+                             words->at(4)};
 }
 
 std::string RestartCheckRequest::FormatVariable() const {
   return std::string(kRestartCheckVariable) + "=" +
-         JoinQuotedWords({key_digest, has_key_from_pipe ? "pipe" : "", has_left_root ? "root" : ""});
+         JoinQuotedWords(
+             {key_digest, has_key_from_pipe ? "pipe" : "", has_left_root ? "root" : "", store_dir, log_dir});
 }
 
 std::string DigestCurrentKey(const kw_keys& keys) {
@@ -97,7 +118,9 @@ int FinishRestartCheck(const RestartCheckRequest& request, const Config& config,
     std::fprintf(stderr, "%s\n", key_fault.c_str());
     return request.key_digest.empty() ? kExitUsage : kRestartCheckKeyLostCode;
   }
+  std::string directory_fault;
   if (errors.empty()) {
+    directory_fault = FindDirectoryFault(config, plugins, request);
     std::vector<ConfigError> warnings;
     CheckDeployment(config, plugins.ListenClientUrls(), &errors, &warnings);
     CheckStartFiles(config, &errors, &warnings);
@@ -106,6 +129,7 @@ int FinishRestartCheck(const RestartCheckRequest& request, const Config& config,
   }
   // A plugin does not say why it rejects a file, so any of its errors may be one that root would not get.
   if (request.has_left_root && HasDeniedInput(config, plugins)) errors.resize(file_error_count);
+  if (!directory_fault.empty()) errors.push_back({{}, std::move(directory_fault)});
   std::fputs(FormatErrors(config.file, errors).c_str(), stderr);
   return errors.empty() ? kExitOk : kExitUsage;
 }

@@ -25,6 +25,8 @@ struct RestartCheckRequest {
   std::string key_digest;  // Identifies the master key of the data. It is empty for data in clear text.
   bool has_key_from_pipe = false;  // The key cannot be read a second time.
   bool has_left_root = false;  // The next start is root's too, so it can read files that this process cannot.
+  // The absolute paths of the directories in use. Each is empty if it need not outlast a restart.
+  std::string store_dir, log_dir;
 };
 
 // Returns the digest of the key that encrypts new data, or an empty string if there is none.

@@ -10,6 +10,22 @@
 #include <utility>
 
 namespace keyway {
+namespace {
+
+struct CauseTexts {
+  const char* label;
+  const char* hint;
+};
+
+CauseTexts DescribeCause(RestartFault::Cause cause) {
+  if (cause == RestartFault::Cause::kMasterKey)
+    return {"master_key", "do not restart this member. Save a backup now, and put the master key back"};
+  if (cause == RestartFault::Cause::kDataKey)
+    return {"data_key", "do not restart this member. Save a backup now, and run `keywayctl doctor`"};
+  return {"configuration", "correct this before the member restarts"};
+}
+
+}  // namespace
 
 struct RestartMonitor::Shared {
   Shared(RestartProbe its_probe, Logger* its_logger)
@@ -43,10 +59,7 @@ void RestartMonitor::Shared::CheckIfDue() {
   }
   if (found->reason.empty()) return Log(logger, KW_LOG_INFO, "restart_check_passed", {});
   Log(logger, KW_LOG_WARN, "restart_check_failed",
-      {{"reason", found->reason},
-       {"hint", found->is_key_lost
-                    ? "do not restart this member. Save a backup now, and put the master key back"
-                    : "correct this before the member restarts"}});
+      {{"reason", found->reason}, {"hint", DescribeCause(found->cause).hint}});
 }
 
 RestartMonitor::RestartMonitor(RestartProbe probe, Logger* logger, MetricsRegistry* metrics)
@@ -55,12 +68,12 @@ RestartMonitor::RestartMonitor(RestartProbe probe, Logger* logger, MetricsRegist
     const RestartFault fault = shared->CopyFault();
     if (fault.reason.empty()) return;
     sink.Gauge("keyway_restart_blocked", "1 while this member could not start again.", 1,
-               {{"cause", fault.is_key_lost ? "master_key" : "configuration"}});
+               {{"cause", DescribeCause(fault.cause).label}});
   });
 }
 
-void RestartMonitor::Start(const kw_keys& keys) {
-  shared_->probe.RecordStart(keys);
+void RestartMonitor::Start(const kw_keys& keys, bool is_store_volatile) {
+  shared_->probe.RecordStart(keys, is_store_volatile);
   std::thread([shared = shared_] {
     pthread_setname_np(pthread_self(), "kw-restart");
     while (true) {

@@ -18,7 +18,7 @@ class RestartMonitor {
   RestartMonitor(RestartProbe probe, Logger* logger, MetricsRegistry* metrics);
 
   // [control] Starts the thread. `keys` are the master keys of the start.
-  void Start(const kw_keys& keys);
+  void Start(const kw_keys& keys, bool is_store_volatile);
   // [control] Ends the checks without waiting for the thread, which may hang with a file system.
   void Stop();
   // [any] Returns why the member could not start again, or an empty string. It is for administrators only.

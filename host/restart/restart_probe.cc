@@ -19,6 +19,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/ascii.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "host/common/generated_config.h"
 #include "host/common/installation.h"
@@ -27,6 +28,7 @@
 #include "host/start/path_options.h"
 #include "host/system/exit_codes.h"
 #include "host/system/last_words.h"
+#include "keyway/key_source.hpp"
 #include "keyway/spawn.hpp"
 #include "layout/disk_files.h"
 #include "layout/programs.h"
@@ -72,6 +74,11 @@ std::optional<int> WaitForCheck(pid_t child) {
   return std::nullopt;
 }
 
+RestartFault MakeFault(std::string reason, bool is_master_key_lost) {
+  return {std::move(reason),
+          is_master_key_lost ? RestartFault::Cause::kMasterKey : RestartFault::Cause::kConfiguration};
+}
+
 std::optional<RestartFault> JudgeCheck(int status, const std::string& program, const std::string& errors) {
   if (WIFSIGNALED(status)) {
     const int number = WTERMSIG(status);
@@ -83,8 +90,8 @@ std::optional<RestartFault> JudgeCheck(int status, const std::string& program, c
   const int code = WEXITSTATUS(status);
   if (code == kExitOk) return RestartFault{};
   if (code == kExitNoMemory) return std::nullopt;
-  return RestartFault{errors.empty() ? program + " exits with status " + std::to_string(code) : errors,
-                      code == kRestartCheckKeyLostCode};
+  return MakeFault(errors.empty() ? program + " exits with status " + std::to_string(code) : errors,
+                   code == kRestartCheckKeyLostCode);
 }
 
 }  // namespace
@@ -99,6 +106,7 @@ RestartProbe::RestartProbe(const DaemonOptions& options, const Config& config, s
       launcher_(layout::FindProgram("keyway-etcd")),
       launcher_arguments_(TakeQuotedWords(kLauncherArgumentsVariable)),
       launcher_inputs_(TakeQuotedWords(kLauncherInputsVariable).value_or(std::vector<std::string>())),
+      directories_(ListPluginDirectories(config, plugins.PluginOptions())),
       was_root_(::geteuid() == 0) {
   std::error_code ignored;
   program_ = std::filesystem::read_symlink("/proc/self/exe", ignored);
@@ -124,14 +132,33 @@ RestartProbe::RestartProbe(const DaemonOptions& options, const Config& config, s
   inputs_.insert(inputs_.end(), installation_.begin(), installation_.end());
 }
 
-void RestartProbe::RecordStart(const kw_keys& keys) {
+void RestartProbe::RecordStart(const kw_keys& keys, bool is_store_volatile) {
   request_.key_digest = DigestCurrentKey(keys);
   request_.has_left_root = was_root_ && ::geteuid() != 0;
+  if (is_store_volatile) return;
+  for (const PluginDirectory& directory : directories_) {
+    std::error_code ignored;
+    (directory.kind == "storage" ? request_.store_dir : request_.log_dir) =
+        std::filesystem::absolute(directory.path, ignored);
+  }
+}
+
+std::vector<std::string> RestartProbe::ListLostDataKeys() const {
+  std::vector<std::string> lost;
+  if (!config_.encryption) return lost;
+  for (const PluginDirectory& directory : directories_) {
+    std::string key = directory.path + "/" KW_ENCRYPTED_KEY_FILE;
+    const bool is_missing = ::access(key.c_str(), F_OK) != 0 && errno == ENOENT;
+    if (is_missing && IsEncryptedDirectory(directory.path)) lost.push_back(std::move(key));
+  }
+  return lost;
 }
 
 std::vector<RestartSchedule::FileStamp> RestartProbe::StampInputs() const {
   std::vector<RestartSchedule::FileStamp> stamps(inputs_.size());
   std::ranges::transform(inputs_, stamps.begin(), StampFile);
+  // The start itself may write the data keys, so only their loss counts as a change.
+  stamps.push_back({ListLostDataKeys().size(), 0, 0, 0});
   return stamps;
 }
 
@@ -140,13 +167,16 @@ bool RestartProbe::IsDeniedAny(const std::vector<std::string>& paths) const {
 }
 
 std::optional<RestartFault> RestartProbe::FindFault() const {
+  if (const std::vector<std::string> lost = ListLostDataKeys(); !lost.empty())
+    return RestartFault{"a data key is missing: " + absl::StrJoin(lost, " and "),
+                        RestartFault::Cause::kDataKey};
   const bool is_config_denied = is_config_reread_ && IsDeniedAny({config_.file});
   // The remembered text would be a wrong guess at a file that root has edited since.
   const RestartSchedule::FileStamp stamp = StampFile(config_.file);
   if (is_config_denied && stamp[0] != 0 && stamp != config_stamp_) return RestartFault{};
   if (IsDeniedAny(installation_)) {
     const std::string reason = FindMasterKeyFault(config_, request_);
-    return RestartFault{reason, !reason.empty() && !request_.key_digest.empty()};
+    return MakeFault(reason, !reason.empty() && !request_.key_digest.empty());
   }
   if (launcher_arguments_ && !IsDeniedAny(launcher_inputs_))
     return RunCheck(launcher_, {"keyway-etcd", "--print-config"}, "");
@@ -180,7 +210,7 @@ std::optional<RestartFault> RestartProbe::RunCheck(const std::string& program,
   if (const int code = SpawnProcess(words, options, &child); code != 0) {
     // A sandbox may forbid new processes, and then only the key can be checked.
     const std::string key_fault = FindMasterKeyFault(config_, request_);
-    if (!key_fault.empty()) return RestartFault{key_fault, !request_.key_digest.empty()};
+    if (!key_fault.empty()) return MakeFault(key_fault, !request_.key_digest.empty());
     const bool is_damaged = code == ENOEXEC || (::access(program.c_str(), F_OK) != 0 && errno == ENOENT);
     return RestartFault{is_damaged ? "cannot run " + program + ": " + std::generic_category().message(code)
                                    : ""};

@@ -5,10 +5,12 @@
 // nothing. It may block, and belongs to one thread at a time.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "host/data/directory_files.h"
 #include "host/plugins/plugin_set.h"
 #include "host/restart/restart_faults.h"
 #include "host/restart/restart_schedule.h"
@@ -17,8 +19,10 @@
 namespace keyway {
 
 struct RestartFault {
+  enum class Cause : uint8_t { kConfiguration, kMasterKey, kDataKey };
+
   std::string reason;  // It is empty if the member could start.
-  bool is_key_lost = false;
+  Cause cause = Cause::kConfiguration;
 
   bool operator==(const RestartFault&) const = default;
 };
@@ -29,8 +33,8 @@ class RestartProbe {
   RestartProbe(const DaemonOptions& options, const Config& config, std::string config_text,
                const PluginSet& plugins);
 
-  // Records the master key that the start has loaded, and the user that the process now has.
-  void RecordStart(const kw_keys& keys);
+  // Records the master key that the start has loaded, the directories in use, and the user that the process now has.
+  void RecordStart(const kw_keys& keys, bool is_store_volatile);
 
   // Returns the stamps of the files that the start has read.
   [[nodiscard]] std::vector<RestartSchedule::FileStamp> StampInputs() const;
@@ -38,6 +42,8 @@ class RestartProbe {
   [[nodiscard]] std::optional<RestartFault> FindFault() const;
 
  private:
+  // Returns the paths of the missing data keys of encrypted directories.
+  [[nodiscard]] std::vector<std::string> ListLostDataKeys() const;
   [[nodiscard]] bool IsDeniedAny(const std::vector<std::string>& paths) const;
   [[nodiscard]] std::optional<RestartFault> RunCheck(const std::string& program,
                                                      const std::vector<std::string>& words,
@@ -51,6 +57,7 @@ class RestartProbe {
   std::string program_, launcher_;
   std::optional<std::vector<std::string>> launcher_arguments_;
   std::vector<std::string> installation_, launcher_inputs_, inputs_;  // The last list includes the others.
+  std::vector<PluginDirectory> directories_;
   bool was_root_;
   RestartCheckRequest request_;
 };

@@ -14,6 +14,15 @@ void CheckStartInputs(const MemberView& member, Diagnosis* diagnosis) {
   if (member.Count(name) <= 0) return;
   std::string reason = member.FindSuspect("restart_fault");
   if (reason.empty()) reason = "its log has the reason as restart_check_failed";
+  if (member.Count(name, {"cause", "data_key"}) > 0) {
+    return diagnosis->Add(
+        Cause::kMasterKeyLost, member.name(), "could not read its data after a restart: " + reason,
+        "Do not restart it, because it still has the key in memory. Take a backup now: run "
+        "`keywayctl snapshot save FILE --encryption-key-file KEY_FILE`. Then put the file back from a copy "
+        "of "
+        "the same directory. The file of another directory or member does not fit. If no copy exists, see "
+        "/usr/share/doc/keyway/operate/encryption.md");
+  }
   if (member.Count(name, {"cause", "master_key"}) <= 0) {
     return diagnosis->Add(
         Cause::kCannotRestart, member.name(), "could not start again: " + reason,

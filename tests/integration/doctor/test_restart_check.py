@@ -110,6 +110,70 @@ def test_a_key_command_is_not_run_again(make_cluster: Any) -> None:
     assert runs.read_text() == "run\n"
 
 
+def read_advice(node: Any) -> str:
+    return str(run_keywayctl(f"--endpoints={node.client_url}", "doctor", code=None).stdout)
+
+
+@pytest.mark.slow
+def test_other_directories_and_lost_data_keys_are_reported(make_cluster: Any, label: str) -> None:
+    """The members run side by side, because each check follows its change by 10 seconds."""
+    names = ("data_dir", "storage", "log", "storage-key", "log-key")
+    options = {"tls": "0", "encryption": "1", "log_options": SMALL_SEGMENTS}
+    nodes = {name: make_cluster(1, name=f"{label}-{name}", **options).one for name in names}
+    for name, node in nodes.items():
+        text, other = node.config_path.read_text(), node.directory / "other"
+        if name.endswith("-key"):
+            (node.data_dir / name.removesuffix("-key") / "ENCRYPTED").rename(other)
+        elif name == "data_dir":
+            node.config_path.write_text(text.replace(f'"{node.data_dir}"', f'"{other}"'))
+        else:
+            node.config_path.write_text(text.replace(f"[{name}]\n", f'[{name}]\ndir = "{other}"\n'))
+    for node in nodes.values():
+        wait_until("the check fails", lambda node=node: "restart_check_failed" in node.log())
+
+    for name, node in nodes.items():
+        advice = " ".join(read_advice(node).split())
+        assert "Do not restart" in advice and "delete" not in advice.lower()
+        directory = node.data_dir / name.removesuffix("-key").replace("data_dir", "storage")
+        if name.endswith("-key"):
+            assert "master_key_lost" in advice and f"{directory}/ENCRYPTED" in advice
+            (node.directory / "other").rename(directory / "ENCRYPTED")
+            continue
+        assert "cannot_restart" in advice and f"its data is in {directory}" in advice
+        assert not (node.directory / "other").exists()
+        # Another path to the same directory is no fault, and neither is the first step of a key rotation.
+        (node.directory / "other").symlink_to(node.data_dir if name == "data_dir" else directory)
+        key = node.cluster.master_key_file
+        key.write_text(f"{new_key().strip()}\n{key.read_text()}")
+        relative = os.path.relpath(node.directory / "other", os.readlink(f"/proc/{node.process.pid}/cwd"))
+        if name == "log":
+            node.config_path.write_text(
+                node.config_path.read_text().replace(f"{node.directory}/other", relative)
+            )
+    for node in nodes.values():
+        wait_until("the check passes", lambda node=node: "restart_check_passed" in node.log())
+
+
+@pytest.mark.release
+def test_another_data_directory_is_no_fault_of_a_volatile_engine(
+    make_cluster: Any, tmp_path: pathlib.Path
+) -> None:
+    source, library = paths.ROOT / "sdk/examples/storage-memory/memory.c", tmp_path / "storage-memory.so"
+    subprocess.run(
+        ["cc", "-shared", "-fPIC", f"-I{paths.ROOT}/sdk/include", "-o", library, source], check=True
+    )
+    node = make_cluster(1, start=False, tls="0").one
+    node.storage = str(library)
+    node.start().wait_ready()
+    text = node.config_path.read_text().replace(f'"{node.data_dir}"', f'"{node.directory / "other"}"')
+    node.config_path.write_text(text + "\n[broken\n")
+    wait_until("the check fails", lambda: "restart_check_failed" in node.log())
+
+    node.config_path.write_text(text)
+
+    wait_until("the check passes", lambda: "restart_check_passed" in node.log())
+
+
 def test_a_test_server_in_memory_raises_nothing() -> None:
     environment = {"TMPDIR": "/dev/shm"}
     command = [*DIE_WITH_PARENT, str(paths.KEYWAYCTL), "test-server"]
