@@ -4,6 +4,11 @@
 // dist/complete.py defines MANIFEST and EXPORT.
 #include "keyway/abi.h"
 
+#ifndef MANIFEST  // The linter reads this file alone.
+#define MANIFEST ""
+#define EXPORT kw_complete_archive_plugin_none
+#endif
+
 KW_PLUGIN_MANIFEST(MANIFEST);
 
 const kw_entry* EXPORT(void);

@@ -177,7 +177,7 @@ def run_store_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: in
             print(f"  filled in {time.monotonic() - start:.1f} s", flush=True)
             traffic.start()
             for position, name in enumerate(tasks):
-                store.remaining_tasks = tasks[position + 1 :]
+                store.remaining_tasks = list(tasks[position + 1 :])
                 yield run_task(store, name)
             if member.alive():
                 traffic.verify()

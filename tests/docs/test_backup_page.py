@@ -69,6 +69,7 @@ def replace_the_binary_and_return(machine, need):
     serve("./etcd", "put on/etcd 1")
     serve("keyway-etcd", "put on/keyway 2")
     assert "last entry" in machine.run("etcdutl export", before="PATH=/run/test/of-keyway:$PATH")
+    machine.run("mkdir /var/lib/etcd.keyway")
     machine.run("mv /var/lib/etcd")
     machine.run("etcdutl snapshot restore", before="PATH=/run/test:$PATH")
     assert "on/etcd\n1\non/keyway\n2\n" in serve("./etcd", "get --prefix on/")

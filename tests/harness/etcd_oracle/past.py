@@ -80,7 +80,7 @@ class Past:
     def remove_id(self, member_id: int) -> None:
         request = rpc.MemberRemoveRequest(ID=member_id)
         self.change_members(
-            "Cluster.MemberRemove", request, lambda listed: all(one.ID != member_id for one in listed)
+            "Cluster.MemberRemove", request, lambda listed: all(member_id != one.ID for one in listed)
         )
 
     def add_member(self, is_learner: bool) -> Member:
@@ -160,7 +160,7 @@ def promote_learner(past: Past) -> None:
         past.change_members(
             "Cluster.MemberPromote",
             request,
-            lambda listed: any(one.ID == learner.id and not one.isLearner for one in listed),
+            lambda listed: any(learner.id == one.ID and not one.isLearner for one in listed),
         )
         learner.is_learner = False
 
