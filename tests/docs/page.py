@@ -18,6 +18,7 @@ NOT_RUN = {
     "docker load --input build/package/keyway-image.tar": ENGINE,
     "docker run --detach --name keyway -p 127.0.0.1:2379:2379 -v keyway:/var/lib/keyway keyway": ENGINE,
     "docker exec keyway keywayctl put greeting hello": ENGINE,
+    "./etcd --config-file /etc/etcd/etcd.yaml --check-adoption": "integration/dropin/test_adoption.py runs this flag",
     "journalctl -u keyway": "needs systemd",
     "systemctl enable --now keyway-migrate": "needs systemd; test_backup_page.py runs the unit's command",
     "systemctl reload keyway": "needs systemd; integration/config/test_cluster_settings.py runs the unit's ExecReload",

@@ -73,6 +73,11 @@ def replace_the_binary_and_return(machine, need):
     machine.run("mv /var/lib/etcd")
     machine.run("etcdutl snapshot restore", before="PATH=/run/test:$PATH")
     assert "on/etcd\n1\non/keyway\n2\n" in serve("./etcd", "get --prefix on/")
+    serve("keyway-etcd", "get on/etcd")  # Without a write, etcd's own files are still current.
+    machine.run("cd /var/lib/etcd")
+    for start in ("rm proxy", "mv member/snap", "mv member/wal"):
+        machine.run(start, before="cd /var/lib/etcd;")
+    assert "on/etcd\n1\non/keyway\n2\n" in serve("./etcd", "get --prefix on/")
 
 
 def prepare_for_restore(machine):

@@ -127,7 +127,7 @@ def set_aside_clear_text(scene: Scene) -> Steps:
     restart(node)
     assert f"clear_text_left directory={leftover}" in node.log()
     finding = yield Expected(node.name, f"clear text in {leftover.name}")
-    scene.expect_advice(finding, "Delete that directory")
+    scene.expect_advice(finding, "Move that directory")
     shutil.rmtree(leftover)
 
 
