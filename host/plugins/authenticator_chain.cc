@@ -145,7 +145,7 @@ class AuthenticationCall final : public ChainedCall {
     CallerGroups* caller_groups = nullptr;
     Clock* maybe_clock = nullptr;
     bool are_rules_current = true;  // When the call began.
-    bool has_verifier = false;  // The first authenticator only verifies the certificate, and names nobody.
+    bool has_verifier = false;  // The first authenticator only verifies the certificate, and names no user.
   };
 
   AuthenticationCall(AuthenticatorChain::Links links, const Arguments& arguments, kw_completion* completion)

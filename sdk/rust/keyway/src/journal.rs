@@ -42,7 +42,7 @@ impl Journal {
         let directory = Arc::new(LockedDirectory::open(&path, &["journal", "journal.new"])?);
         let handle = Arc::new(File::open(&path).map_err(failed)?);
         lock_file(&handle, &path)?; // Plugins of earlier SDKs take only this lock.
-        close_to_others(&handle, &path)?; // After this, nobody else can change what the names mean.
+        close_to_others(&handle, &path)?; // After this, no other user can replace its files.
         let name = path.join("journal");
         if name.is_symlink() {
             let text = format!("{}: the journal is a symbolic link: replace it with the file", path.display());
