@@ -4,9 +4,7 @@
 import json
 import os
 import pty
-import resource
 import shutil
-import signal
 import subprocess
 
 import pytest
@@ -153,12 +151,9 @@ def test_replace_puts_the_earlier_data_back_after_a_failure(make_cluster, backup
     config = node.directory / "restore.toml"
     config.write_text(node.config())
 
-    def limit_file_size():
-        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
-        resource.setrlimit(resource.RLIMIT_FSIZE, (4096, 4096))
-
+    with_small_files = ["--ignore-signal=XFSZ", "prlimit", "--fsize=4096", paths.KEYWAYCTL]
     words = ["snapshot", "restore", backup, "--replace", "--config", config]
-    said = run_keywayctl(*words, code=1, preexec_fn=limit_file_size).stderr
+    said = run_keywayctl(*with_small_files, *words, code=1, program="env").stderr
 
     assert "The earlier data is back in place" in said
     assert {name: read_files(node.data_dir / name) for name in before} == before

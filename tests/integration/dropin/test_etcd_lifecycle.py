@@ -4,7 +4,6 @@
 import json
 import pathlib
 import re
-import resource
 import shutil
 import socket
 import subprocess
@@ -306,10 +305,9 @@ def test_a_hostile_configuration_file_is_refused_in_little_memory(tmp_path, shap
         path = tmp_path / "etcd.yaml"
         path.write_text(texts[shape])
     done = subprocess.run(
-        [KEYWAY_ETCD, "--print-config", f"--config-file={path}"],
+        ["prlimit", f"--as={64 << 20}", KEYWAY_ETCD, "--print-config", f"--config-file={path}"],
         capture_output=True,
         text=True,
         timeout=60,
-        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (64 << 20, 64 << 20)),
     )
     assert done.returncode == 1 and f"cannot read {path}: " in done.stderr
