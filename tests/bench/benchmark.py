@@ -97,12 +97,21 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
     )
     add("--build-kind", metavar="TEXT", help="describe Keyway's build (default: from its compiler flags)")
     add("--publish", action="store_true", help="write all saved results into the manual and the README")
+    add(
+        "--keep",
+        nargs="+",
+        choices=list(publish.KEEPABLE),
+        default=[],
+        help="with --publish, leave the published figures of these groups unchanged",
+    )
     arguments = parser.parse_args(words)
     arguments.only = select_tasks(arguments.only)
     if error := find_task_option_error(arguments):
         parser.error(error)
     if arguments.quick and arguments.publish:
         parser.error("the results of --quick cannot be published")
+    if arguments.keep and not arguments.publish:
+        parser.error("--keep needs --publish")
     if arguments.rounds is not None and arguments.rounds < 1:
         parser.error("--rounds must be at least 1")
     if arguments.nodes is not None and not NODES_MIN <= arguments.nodes <= NODES_MAX:
@@ -200,13 +209,13 @@ def run(arguments: argparse.Namespace) -> list[str]:
     results = Results.load(arguments.results) if arguments.report else open_results(arguments)
     for name in () if arguments.report else arguments.only:
         problems += measure_group(name, results, arguments)
-    sections = publish.BLOCKS["docs/reference/benchmarks.md"].values()
-    print("", *tables.join_paragraphs(*(format_section(results) for format_section in sections)), sep="\n")
+    sections = [format_section(results) for format_section in publish.PRINTED_SECTIONS]
+    print("", *tables.join_paragraphs(*sections), sep="\n")
     print(f"\nThe results are in {arguments.results}.")
     if arguments.publish and problems:
         print("Nothing was published. To publish these results anyway, run again with --report --publish.")
     elif arguments.publish:
-        publish.publish(results, paths.ROOT)
+        publish.publish(results, paths.ROOT, arguments.keep)
         print(f"Updated {', '.join(publish.BLOCKS)} and {publish.CHART}.")
         if incomplete := publish.list_incomplete_groups(results):
             print(f"These groups lack a server, and were left out: {', '.join(incomplete)}.")

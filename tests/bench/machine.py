@@ -38,7 +38,7 @@ def describe_machine() -> str:
 
 
 def describe_build(build: pathlib.Path) -> str:
-    """Names the optimizations with which the kernel was compiled."""
+    """Names the optimizations of the request path. Background work and startup code get fewer."""
     listing = build / "compile_commands.json"
     entries = json.loads(listing.read_text()) if listing.exists() else []
     command = next((entry["command"] for entry in entries if "/kernel/core/" in entry["file"]), None)

@@ -51,14 +51,19 @@ HARMS = {
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """One figure of Keyway and etcd. The title can name the group's parameters."""
+    """One figure of Keyway and etcd. The title can name the group's parameters.
+
+    The README prints `condition` below its table.
+    """
 
     group: str
     figure: str
     title: str
     is_in_readme: bool = False
+    condition: str = ""
 
 
+FAILOVER_CONDITION = "This failover needs closed connections. A frozen or lost leader takes at least 250 ms."
 WORKLOAD_ROWS = [
     Row("kubernetes", "cores", "{nodes:,} Kubernetes nodes, three members, TLS: cores per member", True),
     Row("kubernetes", "write_p99_ms", "The same: write p99, ms", True),
@@ -74,7 +79,7 @@ REQUEST_ROWS = [
     Row("cold", "evicted_restart_s", "That restart, until the first read: s"),
     Row("watch", "events_per_second", "Watch, {watchers:,} watchers: events/s", True),
     Row("watch", "lag_p99_ms", "Watch, {watchers:,} watchers, 100 puts/s: lag p99, ms"),
-    Row("failover", "pause_ms", "Failover after `kill -9`: write pause, ms", True),
+    Row("failover", "pause_ms", "Failover after `kill -9`: write pause, ms", True, FAILOVER_CONDITION),
 ]
 
 
@@ -175,7 +180,7 @@ def format_setup(results: Results) -> list[str]:
     setup, (median_us, p99_us) = results.setup, results.fsync_us
     return [
         f"- Servers: Keyway {setup.keyway} and etcd {setup.etcd}",
-        f"- Keyway's build: {setup.build}",
+        f"- Build of Keyway's request path: {setup.build}",
         f"- Machine: {setup.machine}; an fsync takes {median_us:,.0f} µs (p99 {p99_us:,.0f} µs)",
     ]
 
@@ -356,5 +361,5 @@ def format_sizes(results: Results) -> list[str]:
 
 def format_headlines(results: Results) -> list[str]:
     table = format_rows(results, HEADLINE_ROWS, has_spread=False)
-    lines = join_paragraphs(table, describe_largest_size(results))
-    return join_paragraphs(lines, format_setup(results)) if lines else []
+    conditions = [row.condition for row in HEADLINE_ROWS if row.condition and results.select(row.group)]
+    return join_paragraphs(table, conditions, format_setup(results)) if table else []

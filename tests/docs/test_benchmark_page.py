@@ -2,9 +2,11 @@
 """The results and the tables that `make bench` generates, from invented samples."""
 
 import dataclasses
+import pathlib
 import re
 import shutil
 import sys
+from collections.abc import Callable
 from xml.etree import ElementTree
 
 import pytest
@@ -60,8 +62,8 @@ def publish_samples(tmp_path):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(paths.ROOT / name, tmp_path / name)
 
-    def run(samples, setup=SETUP):
-        publish.publish(Results(setup, [100, 200], samples), tmp_path)
+    def run(samples, setup=SETUP, kept_groups=()):
+        publish.publish(Results(setup, [100, 200], samples), tmp_path, kept_groups)
         return [re.sub(" +", " ", text) for text in read_pages(tmp_path)]
 
     return run
@@ -77,8 +79,43 @@ def test_every_block_is_filled_and_names_the_setup(publish_samples):
     assert "| 20,000 | 1 | RocksDB | 240 s, no TLS | 1,550 |" in sizing
     assert "| Three members, 30 ms round trip: mean put, ms | 777 | 1,550 | 0.50 | 1 |" in readme
     assert "| 2,000 | 3 | LMDB | 300 s, TLS | 777 |" in sizing
-    assert "| RocksDB / LMDB | 2.00 |" in page and "| zstd / none | 2.00 |" in page
-    assert re.search(r"on one member without TLS, for 240 s, with a quota of \d+ GiB:", page)
+    assert "A backup of 1 GB beside 1,000 Kubernetes nodes with TLS took 777 s, and etcd's 1,550 s." in readme
+    assert tables.FAILOVER_CONDITION in readme and "their own builds" not in readme
+
+
+def test_the_command_also_prints_the_groups_that_have_no_block() -> None:
+    results = Results(SETUP, [100, 200], make_all_samples())
+
+    printed = re.sub(" +", " ", "\n".join(line for one in publish.PRINTED_SECTIONS for line in one(results)))
+
+    assert "| RocksDB / LMDB | 2.00 |" in printed and "| zstd / none | 2.00 |" in printed
+    assert re.search(r"on one member without TLS, for 240 s, with a quota of \d+ GiB:", printed)
+    assert "2,000 Kubernetes nodes on three members with TLS, for 300 s:" in printed
+
+
+def test_the_readme_quotes_the_published_tasks_and_conditions() -> None:
+    readme, _, page = read_pages(paths.ROOT)
+
+    assert publish.read_block(readme, "tasks").splitlines() == publish.quote_tasks(page)
+    assert "A backup of" in readme and tables.FAILOVER_CONDITION in publish.read_block(readme, "benchmark")
+
+
+def test_a_group_is_kept_only_if_it_names_its_own_source(
+    publish_samples: Callable[..., list[str]], tmp_path: pathlib.Path
+) -> None:
+    publish_samples(make_all_samples())
+    puts = [make_sample("put", "keyway", 2), make_sample("put", "etcd", 1)]
+    with pytest.raises(ValueError, match="cannot keep the figures of 'operator'"):
+        publish_samples(puts, kept_groups=["operator"])
+    path, end = tmp_path / publish.PAGE, "<!-- operator results: end -->"
+    path.write_text(path.read_text().replace(end, f"{publish.OWN_SOURCE} another machine.\n{end}"))
+    before = publish.read_block(path.read_text(), "operator")
+
+    readme, sizing, page = publish_samples(puts, kept_groups=["operator"])
+
+    assert publish.read_block(path.read_text(), "operator") == before
+    assert "took 777 s" in readme and "their own builds" in readme and "sustained 5,000" not in readme
+    assert "777" not in sizing + publish.replace_block(page, "operator", [])
 
 
 @pytest.mark.parametrize(
@@ -143,7 +180,7 @@ def test_a_group_without_results_for_all_servers_leaves_no_figure(publish_sample
     readme, sizing, page = publish_samples(samples)
 
     assert "777" not in readme + sizing + page and "Kubernetes nodes" not in readme
-    assert sizing.count(publish.NOT_MEASURED) == 3 and page.count(publish.NOT_MEASURED) == 7
+    assert sizing.count(publish.NOT_MEASURED) == 3 and page.count(publish.NOT_MEASURED) == 4
     assert "make run" in readme and "## Method" in page
 
 
@@ -277,6 +314,7 @@ def test_tasks_of_other_sizes_and_traffic_are_kept_and_get_their_own_tables(
         ("", "Restore", "1 | failed | -"),
     ]
     assert "- etcd failed at `restore`: no space" in page
+    assert "A backup of 1 GB beside light traffic took 3 s, and etcd's 10 s." in read_pages(tmp_path)[0]
 
 
 def test_results_of_another_build_or_program_are_refused(tmp_path):
