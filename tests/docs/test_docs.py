@@ -91,11 +91,12 @@ def test_whole_configurations_in_pages_are_valid(page, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "page", ["autopilot", "backup", "compaction", "monitoring", "troubleshooting", "audit-and-tracing", "object-storage",
-             "runaway-client", "flight-recorder"]
+    "page", ["automatic-membership#Autopilot", "backup", "compaction", "monitoring", "troubleshooting", "audit-and-tracing",
+             "object-storage", "runaway-client", "flight-recorder"]
 )
 def test_sections_in_pages_are_valid(page, tmp_path):
-    sections = read_blocks(f"docs/operate/{page}.md", "toml")
+    name, mark, heading = page.partition("#")
+    sections = read_blocks(f"docs/operate/{name}.md{mark}{heading}", "toml")
     assert sections
     for section in sections:
         check_configuration('[node]\nname = "a"\n[cluster.members]\na = "http://127.0.0.1:2380"\n' + section, tmp_path)
