@@ -23,7 +23,7 @@ namespace {
 constexpr int kReadAttempts = 5;
 
 // The rates follow the benchmark in docs/reference/benchmarks.md.
-constexpr double kFixedSeconds = 3, kImportBytesPerSecond = 300e6, kTransferBytesPerSecond = 330e6;
+constexpr double kFixedSeconds = 4, kImportBytesPerSecond = 150e6, kTransferBytesPerSecond = 180e6;
 constexpr double kSecondsPerRecord = 1.5e-6, kGigabitBytesPerSecond = 115e6;
 
 std::string DescribeDowntime(const StoreEstimate& store, const ImportedData& data, size_t member_count) {

@@ -42,6 +42,7 @@ absl::Status EtcdCopy::Open(const Options& options) {
     return absl::ErrnoToStatus(error, "cannot open " + database_path_);
   if (options.locks && ::flock(locked_file_.descriptor(), LOCK_SH | LOCK_NB) != 0)
     return absl::FailedPreconditionError(database_path_ + " is in use by a running etcd. Stop it first");
+  is_locked_ = options.locks;
   EtcdClusterSources sources = {.snap_dir = options.snap_dir, .learners_max = options.learners_max};
   if (absl::Status status = ReadDatabase(locked_file_, &sources); !status.ok()) return status;
   if (const std::string error = ReadEtcdWal(options.wal_dir, &wal_); !error.empty())
@@ -235,10 +236,11 @@ StoreEstimate EtcdCopy::EstimateStore() const {
   std::mt19937_64 random;
   double records = 0, bytes = 0, padded_bytes = 0, samples = 0;
   for (int i = 0; i < kSamples; ++i) {
-    // A running etcd grows the file and reuses its pages, so each sample starts from the current root.
+    // A running etcd grows the file and reuses its pages, so each sample then maps it again.
     MappedFile file;
-    bbolt::Reader database;
+    bbolt::Reader reopened;
     std::string ignored;
+    if (!is_locked_ && (file.Open(database_path_) != 0 || !reopened.Open(file.bytes(), &ignored))) continue;
     double weight = 1;
     StoreEstimate leaf;
     const auto choose = [&](size_t count) {
@@ -250,10 +252,7 @@ StoreEstimate EtcdCopy::EstimateStore() const {
               leaf.padded_bytes + ComputePaddedBytes(value.size())};
       return true;
     };
-    if (file.Open(database_path_) != 0 || !database.Open(file.bytes(), &ignored) ||
-        !database.ScanLeaf("key", &ignored, choose, add)) {
-      continue;
-    }
+    if (!(is_locked_ ? database_ : reopened).ScanLeaf("key", &ignored, choose, add)) continue;
     ++samples;
     records += weight * static_cast<double>(leaf.records);
     bytes += weight * static_cast<double>(leaf.bytes);

@@ -60,6 +60,7 @@ class EtcdCopy {
   absl::Status ReadMembers(const Options& options, const EtcdClusterSources& sources);
 
   MappedFile locked_file_;
+  bool is_locked_ = false;
   std::optional<MappedFile> snapshot_file_;
   std::string database_path_;
   bbolt::Reader database_;
