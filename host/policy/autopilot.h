@@ -2,7 +2,7 @@
 //
 // Autopilot: changes of the members that nobody asks for. The leader promotes a learner that has kept up for a set
 // time, and removes a member that has been away for one, if the others are well without it. Off unless it is
-// configured. What it does and why, as operators know it: docs/operate/autopilot.md.
+// configured. What it does and why, as operators know it: docs/operate/automatic-membership.md.
 // It leaves members outside the primary site alone. It also moves the leadership to a preferred voter, which is always
 // on: see leader_priority.h. So is the transfer away from a slow leader: see slow_leader.h.
 //
