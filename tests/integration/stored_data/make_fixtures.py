@@ -2,10 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Makes the stored data sets and backups of one format with the binaries of the release that wrote it.
 
-    build/venv/bin/python tests/integration/stored_data/make_fixtures.py FORMAT BUILD_DIRECTORY [CLUSTER_VERSION]
+    build/venv/bin/python tests/integration/stored_data/make_fixtures.py FORMAT BUILD_DIRECTORY [CLUSTER_VERSION [MINOR]]
 
 Format 1 is commit 3d2d571, and format 2 is commit 9c961b27. Run this once for each new format. Give CLUSTER_VERSION for
-a cluster version that keeps the store format. Do not replace existing files: they stand for data that users have.
+a cluster version that keeps the store format, and MINOR for a release 0.MINOR that keeps both. Do not replace existing
+files: they stand for data that users have.
 """
 
 import itertools
@@ -220,7 +221,9 @@ def make_backups(
 def main() -> None:
     store_format, build = int(sys.argv[1]), pathlib.Path(sys.argv[2]).resolve()
     cluster_version = int(sys.argv[3]) if len(sys.argv) > 3 else 0
-    folder = FIXTURES / (f"format{store_format}" + (f"_cluster{cluster_version}" if cluster_version else ""))
+    minor = int(sys.argv[4]) if len(sys.argv) > 4 else 0
+    parts = {"format": store_format, "cluster": cluster_version, "release0": minor}
+    folder = FIXTURES / "_".join(f"{name}{number}" for name, number in parts.items() if number)
     folder.mkdir()
     program = build / "bin" / "keywayd"
     records = {}
@@ -230,7 +233,8 @@ def main() -> None:
         options["site_options"] = 'site = "east"\nleader_priority = -5'
     variants = itertools.product(("lmdb", "rocksdb"), ("clean", "killed"), (1, 3))
     for number, (storage, stop, size) in enumerate(variants):
-        name, network = f"{storage}-{stop}-{size}", f"127.{100 + store_format}.{8 * cluster_version + number}"
+        name = f"{storage}-{stop}-{size}"
+        network = f"127.{100 + store_format + 10 * minor}.{8 * cluster_version + number}"
         with StoredCluster(size, "stored-data", network, storage=storage, **options) as cluster:
             record = make_data_set(cluster, store_format, stop == "killed")
             pack({f"{node.name}/data": node.data_dir for node in cluster}, folder / f"{name}.tar.xz")
