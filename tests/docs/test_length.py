@@ -16,15 +16,14 @@ GENERATED_PART = re.compile(
 
 
 def count_handwritten_words(page: str) -> int:
-    """Counts text and code between spaces, but not markup without a letter or digit, such as a table's rules."""
-    text = "" if GENERATED_PAGE in page else GENERATED_PART.sub("", page)
-    return sum(any(character.isalnum() for character in word) for word in text.split())
+    """Counts as `wc -w` does, including code and markup."""
+    return 0 if GENERATED_PAGE in page else len(GENERATED_PART.sub("", page).split())
 
 
-def test_generated_text_and_markup_do_not_count() -> None:
+def test_markup_counts_but_generated_text_does_not() -> None:
     block = "<!-- a results: begin -->\nno\n<!-- a results: end -->"
 
-    assert count_handwritten_words(f"| one | --- |\n{block}\n- `two`\n{block} 3\n<!-- generated -->\nno") == 3
+    assert count_handwritten_words(f"| one | --- |\n{block}\n- `two`\n{block} 3\n<!-- generated -->\nno") == 8
     assert count_handwritten_words(f"no\n{GENERATED_PAGE} a script. -->") == 0
 
 
