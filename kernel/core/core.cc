@@ -5,7 +5,6 @@
 #include <cstddef>
 #include <utility>
 
-#include "kernel/base/mutant.h"
 #include "kernel/service/prefetch.h"
 
 namespace keyway::core {
@@ -88,7 +87,7 @@ bool Core::Turn(uint64_t now_ns) {
     next_turn_.has_more = (self_.background->TakeRefusal() || !is_reads_only || next_turn_.has_more) && StepAll();
     next_turn_.has_more |= service_.is_due() || next_turn_.pacer.IsDue(*raft_, now_ns) || port_.has_waiting();
   }
-  if (failed() && !mutant::Is(mutant::kFailedCoreIsSilent)) service_.EndAll();
+  if (failed()) service_.EndAll();
   SetMetrics();  // Before the watches are flushed, so that /metrics is never behind an event that a client has.
   service_.watches.Flush();
   published_.Update();
@@ -232,9 +231,7 @@ void Core::SetMetrics() {
 
 void Core::MaybeWriteStore(bool is_wanted) {
   if (state_.is_partial) return;
-  if (service_.applier.is_within_entry() && !mutant::Is(mutant::kMidEntryWrite)) {
-    return checkpointer_.MaybeWriteAhead();
-  }
+  if (service_.applier.is_within_entry()) return checkpointer_.MaybeWriteAhead();
   checkpointer_.MaybeWrite(is_wanted || service_.wants_store() || checkpointer_.index().wants_store());
 }
 

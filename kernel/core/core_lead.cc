@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/core/core.h"
 #include "kernel/raft/quorum.h"
 #include "kernel/service/cluster/leader_priority.h"
@@ -39,14 +38,12 @@ void Core::OnRoleMayHaveChanged() {
     Log(self_.logger, KW_LOG_WARN, "leader_lost", {{"leader", HexId(before.leader)}, {"term", lead.term}});
     service_.OnLeaderLost();
   }
-  if (mutant::Is(mutant::kRetriedAtOnce)) service_.proposals.OnEntryTerm(UINT64_MAX);
   if (lead.leader == 0) return;
   service_.proposals.Retry();
   service_.own_proposals.PublishSelf();
 }
 
 void Core::LeaveIfDiskStalls() {
-  if (mutant::Is(mutant::kStalledLeaderStays)) return;
   DiskStall::Look look;
   look.is_leader = raft_->role() == raft::Role::kLeader;
   look.durable = raft_->durable_index();

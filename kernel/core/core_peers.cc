@@ -2,7 +2,6 @@
 //
 // Frames of other members, and what becomes of a member that they refuse or remove.
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/core/core.h"
 #include "kernel/raft/wire.h"
 #include "kernel/replica/membership/replace_hint.h"
@@ -13,7 +12,6 @@ void Core::OnPeerState(uint64_t peer, uint32_t state) {
   if (failed() || peer == 0 || peer >= KW_PEER_ALIAS_MIN) return;
   service_.availability.OnPeerState(peer, state);
   if (state == KW_PEER_SILENT) {
-    if (mutant::Is(mutant::kSilenceIgnored)) return;
     peers_.OnSilent(peer);
     if (raft_ != nullptr) raft_->OnPeerSilent(peer);
     return;
@@ -118,8 +116,7 @@ void Core::DispatchFrame(const FrameHeader& header, Reader reader) {
       return snapshot_installer_.OnSize(header, &reader);
     case FrameKind::kSnapshotAck:
       // A mark would not find it out: it may need the very member that waits for a snapshot.
-      if (snapshot_sender_.OnAck(header, &reader) && !mutant::Is(mutant::kRefusalUnheard))
-        damage_.StartScrub();
+      if (snapshot_sender_.OnAck(header, &reader)) damage_.StartScrub();
       return;
     case FrameKind::kReportQuery:
       return self_.host->OnPeerQuery(header.from, &reader);

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/state/store_format.h"
 
@@ -24,7 +23,7 @@ class HistoryCollector {
     const mvcc::Revision last = out_->last_read;
     if (revision.main != last.main) {
       if (bytes_ >= span_.bytes_max || revisions_ >= span_.revisions_max) {
-        out_->reached = mutant::Is(mutant::kHistoryBoundary) ? revision.main : last.main;
+        out_->reached = last.main;
         seen_to_ = revision.main + (revision.sub == 0 ? 0 : 1);
         return false;
       }
@@ -140,7 +139,7 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
       // The index has the checksum, so the seal is not verified as well.
       const std::string_view record =
           ToView(values[i]).substr(0, values[i].len - std::min(values[i].len, mvcc::kSealBytes));
-      if (mvcc::RecordChecksum(record) == revisions[at + i].crc32c || mutant::Is(mutant::kRecordUnchecked)) {
+      if (mvcc::RecordChecksum(record) == revisions[at + i].crc32c) {
         records[at + i] = SharedBytes::Copy(record);
         bytes += record.size();
       } else {

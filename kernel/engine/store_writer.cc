@@ -4,8 +4,6 @@
 #include <algorithm>
 #include <vector>
 
-#include "kernel/base/mutant.h"
-
 namespace keyway::core {
 namespace {
 
@@ -18,16 +16,12 @@ constexpr size_t kStepBytesMin = 1u << 20;
 }  // namespace
 
 bool StoreWriter::Write(const StoreBatch& batch, std::string* error) {
-  if (!failure_.empty() && !mutant::Is(mutant::kLaneGoesOn)) {
+  if (!failure_.empty()) {
     *error = failure_;
     return false;
   }
   std::string memory;
-  std::vector<kw_kv_op> ops = batch.Ops(&memory);
-  if (mutant::Is(mutant::kAppliedBeforeData) && ops.size() > 1) {
-    if (!Call(&ops.back(), 1, error)) return false;
-    ops.pop_back();
-  }
+  const std::vector<kw_kv_op> ops = batch.Ops(&memory);
   size_t bytes = 0;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
   const size_t step_bytes = std::clamp(bytes / kStepsPerBatch, kStepBytesMin, kBytesPerCall);

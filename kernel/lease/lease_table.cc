@@ -5,7 +5,6 @@
 #include <limits>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway {
 namespace {
@@ -118,9 +117,7 @@ void LeaseTable::RestartClocks(int64_t now_ms) {
   if (leadership_ == 0) leadership_ = 1;
 }
 
-int64_t LeaseTable::SincePromotionMs(int64_t left_s) const {
-  return mutant::Is(mutant::kLeaseEndsWithLeader) ? promoted_ms_ : promoted_ms_ + left_s * 1000;
-}
+int64_t LeaseTable::SincePromotionMs(int64_t left_s) const { return promoted_ms_ + left_s * 1000; }
 
 int64_t LeaseTable::LeftForNewLeader(int64_t id, const Lease& lease) const {
   const int64_t checkpoint_s = Checkpoint(id);
@@ -160,15 +157,13 @@ std::vector<LeaseTable::Left> LeaseTable::DueCheckpoints(int64_t now_ms, int64_t
   return due;
 }
 
-bool LeaseTable::HasCheckpoint(int64_t id) const {
-  return (checkpoints_.contains(id) || coming_.contains(id)) && !mutant::Is(mutant::kCheckpointStays);
-}
+bool LeaseTable::HasCheckpoint(int64_t id) const { return checkpoints_.contains(id) || coming_.contains(id); }
 
 int64_t LeaseTable::Renew(int64_t id, int64_t now_ms) {
   const auto at = leases_.find(id);
   if (!primary_ || at == leases_.end()) return 0;
   Lease& lease = at->second;
-  if (IsOver(id, lease, now_ms) && !mutant::Is(mutant::kRenewAfterExpiry)) return 0;
+  if (IsOver(id, lease, now_ms)) return 0;
   TakeOut(id, lease);
   const int64_t ttl_s = static_cast<int64_t>(lease.ttl_s);
   PutByTime(id, &lease, now_ms + ttl_s * 1000);
@@ -185,7 +180,7 @@ void LeaseTable::Revive(int64_t id, int64_t now_ms) {
 std::pair<LeaseTable::Place, bool> LeaseTable::Next() const {
   Place by_time{kNever, 0}, by_ttl{kNever, 0};
   if (!by_time_.empty()) by_time = *by_time_.begin();
-  if (!by_ttl_.empty() && !mutant::Is(mutant::kLeaseNeverEnds)) {
+  if (!by_ttl_.empty()) {
     by_ttl = {SincePromotionMs(by_ttl_.begin()->first), by_ttl_.begin()->second};
   }
   return by_ttl < by_time ? std::pair(by_ttl, false) : std::pair(by_time, true);
@@ -208,7 +203,7 @@ std::vector<int64_t> LeaseTable::Expired(int64_t now_ms, size_t max) {
     TakeOut(id, lease);
     PutByTime(id, &lease, now_ms + kLeaseReportAgainMs);
     lease.is_reported = 1;
-    if (!expected_.contains(id) || mutant::Is(mutant::kExpiryOfANewGrant)) ids.push_back(id);
+    if (!expected_.contains(id)) ids.push_back(id);
   }
   return ids;
 }

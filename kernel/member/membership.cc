@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway {
 namespace {
@@ -295,7 +294,6 @@ Outcome Membership::Apply(const MemberChange& change) {
       member.client_urls = given.client_urls;
       std::sort(member.client_urls.begin(), member.client_urls.end());
       member.incarnation = given.incarnation;
-      if (mutant::Is(mutant::kLearnerPromoted)) member.is_learner = false;
       member.is_read_replica = given.is_read_replica && member.is_learner && IsActive(kFeatureReadReplicas);
       if (IsActive(kFeatureSites)) member.leader_priority = given.leader_priority;
       SetSite(&member, given.site);
@@ -368,8 +366,7 @@ bool Membership::PeerUrlTaken(const std::vector<std::string>& urls, uint64_t exc
 raft::Configuration Membership::Configuration() const {
   raft::Configuration configuration;
   for (const auto& [id, member] : members_) {
-    const bool is_learner = member.is_learner && !(member.is_standby && mutant::Is(mutant::kDemotedStillVotes));
-    (is_learner ? configuration.learners : configuration.voters).push_back(id);
+    (member.is_learner ? configuration.learners : configuration.voters).push_back(id);
   }
   return configuration;
 }

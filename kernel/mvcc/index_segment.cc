@@ -5,7 +5,6 @@
 #include <cstring>
 
 #include "kernel/base/coding.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::mvcc {
 namespace {
@@ -53,7 +52,7 @@ class SegmentDecoder {
     const bool is_newest = (flags & kVersionNewest) != 0;
     record_bytes = is_newest ? static_cast<uint32_t>(reader_.Varint()) : 0;
     if (is_newest) last_lease_ ^= static_cast<int64_t>(reader_.Varint());
-    fields.lease = is_newest && !mutant::Is(mutant::kLeaseKeysForgotten) ? last_lease_ : 0;
+    fields.lease = is_newest ? last_lease_ : 0;
     return reader_.ok() && !key.empty() && revision.main > 0 && revision.sub >= 0;
   }
 

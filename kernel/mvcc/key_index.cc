@@ -9,7 +9,6 @@
 #include "absl/hash/hash.h"
 #include "absl/strings/string_view.h"
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::mvcc {
 namespace {
@@ -273,15 +272,14 @@ void KeyIndex::SetCacheSlot(Item* item, uint32_t cache_slot) {
 KeyIndex::Compacted KeyIndex::Compact(Item* item, int64_t main, size_t max, std::vector<Revision>* deleted) {
   const int64_t newest_main = item->revision_.main;
   const bool newest = newest_main <= main;  // Then all older versions go.
-  const bool keeps_deletes = !mutant::Is(mutant::kTombstoneCompacted);
-  const bool gone = newest && item->tombstone() && (newest_main < main || !keeps_deletes);
+  const bool gone = newest && item->tombstone() && newest_main < main;
   History& history = item->history_;
   // What was made at `main` itself stays, all of it: a watch may begin there. Else the version that is
   // current there, if it lives.
   size_t drop = history.CountUpTo(main - 1);
   const bool has_main = newest_main == main || history.CountUpTo(main) > drop;
   const bool is_current = !newest && !has_main && drop > 0 && history.at(drop - 1).tombstone == 0;
-  if (is_current && !mutant::Is(mutant::kCompactionTooFar)) --drop;
+  if (is_current) --drop;
   if (gone) drop = history.size();
   bool more = drop > max;
   if (more) drop = max;

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::mvcc {
 namespace {
@@ -54,12 +53,10 @@ bool Mvcc::ReplayRecord(Revision revision, const RecordFields& fields, size_t re
   AddWritten(revision, record_bytes, &written_);
   revision_ = std::max(revision_, revision.main);
   ends_.Add(revision);
-  RecordFields indexed = fields;
-  if (mutant::Is(mutant::kLeaseKeysForgotten)) indexed.lease = 0;
   // The first record of a revision cannot replace a version of the same revision.
   const Revision replaced = revision.sub == 0 ? Revision() : index_.FindOrNew(fields.key).revision();
   uint32_t replaced_bytes = 0;
-  if (!index_.Restore(revision, indexed, static_cast<uint32_t>(record_bytes), &replaced_bytes)) return false;
+  if (!index_.Restore(revision, fields, static_cast<uint32_t>(record_bytes), &replaced_bytes)) return false;
   if (replaced_bytes != 0) obsolete_.Add(FindRemoval(replaced, revision), replaced_bytes);
   if (fields.create_revision == 0) obsolete_.Add(revision.main + 1, record_bytes);
   return true;
@@ -183,7 +180,6 @@ void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
   item.history().PrefetchEnd();
   const bool existed = item.is_live();
   const int64_t old_lease = item.lease();
-  if (old_lease != 0 && lease != 0 && mutant::Is(mutant::kOldLeaseKeepsKey)) lease = old_lease;
   change.record = EncodeSealed({
       .key = key,
       .value = value,

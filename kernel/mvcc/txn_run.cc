@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::mvcc {
 
@@ -77,7 +76,7 @@ void TxnRun::Check() {
   for (size_t i = 0; i < end_; ++i) {
     outcome_ = CheckOp(*plan_.ops()[i].op);
     if (outcome_.ok()) continue;
-    end_ = mutant::Is(mutant::kPartialTxn) ? i : 0;
+    end_ = 0;
     return;
   }
 }
@@ -95,8 +94,7 @@ Outcome TxnRun::CheckOp(const kw_op& op) {
 Outcome TxnRun::CheckRangeRevision(int64_t revision) {
   if (revision == 0) return {};
   if (revision > revision_) return Failure(KW_DETAIL_FUTURE_REVISION);
-  int64_t first = mvcc_->compact_revision() == 0 ? -1 : mvcc_->compact_revision();
-  if (mutant::Is(mutant::kTxnOfOwnState) && mvcc_->compacting()) first = -1;
+  const int64_t first = mvcc_->compact_revision() == 0 ? -1 : mvcc_->compact_revision();
   if (revision < first) return Failure(KW_DETAIL_COMPACTED);
   if (revision > 0) lowest_revision_ = std::min(lowest_revision_, revision);
   return {};

@@ -9,7 +9,6 @@
 
 #include "kernel/base/check.h"
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "keyway/crc32c.h"
 
 namespace keyway::raft {
@@ -87,7 +86,7 @@ bool Raft::MayCampaign() const {
   // The voters of an earlier epoch could form a majority that does not meet the majority of this one.
   const bool knows_voters = takeover_.has_value() || applied_epoch() == EpochOf(term_);
   return IsVoter() && knows_voters && !needs_snapshot_ && !IsBehindPromise() &&
-         (log_.UnappliedConfiguration() == 0 || mutant::Is(mutant::kCampaignUnapplied));
+         log_.UnappliedConfiguration() == 0;
 }
 
 // The promise is kept as soon as the durable log is at least as up to date as the lost one was.
@@ -123,7 +122,7 @@ void Raft::BecomeFollower(uint64_t term, NodeId leader) {
     ++terms_without_leader_;
     term_ = term;
     vote_ = 0;
-    if (!mutant::Is(mutant::kAnnouncementOutlivesTerm)) log_.SetAnnouncedIndex(0);
+    log_.SetAnnouncedIndex(0);
   }
   log_.SetNeededIndex(needed_index());
   const bool was_leader = role_ == Role::kLeader;
@@ -196,7 +195,6 @@ void Raft::Step(Message message) {
 // A leader of an older term must learn of ours: with PreVote and CheckQuorum nobody else tells it, and
 // this node, which ignores it, could not be reached by the cluster any more (etcd/raft #7331).
 void Raft::StepOldTerm(const Message& message) {
-  if (mutant::Is(mutant::kOldLeaderNotTold)) return;
   switch (message.kind) {
     case MessageKind::kAppend:
     case MessageKind::kHeartbeat: {
@@ -270,9 +268,8 @@ uint64_t Raft::AppendEntry(EntryKind kind, SharedBytes data) {
   if (kind == EntryKind::kConfiguration && log_.last_index() >= term_start_index_) {
     // Dissertation 4.1 and the correction of 2015 (raft-dev, "bug in single-server membership
     // changes"): no change before an entry of this term is committed.
-    if (!committed_in_term() && !mutant::Is(mutant::kChangeBeforeCommit)) return 0;
-    const bool is_pending = log_.applied_index() < pending_configuration_index_;
-    if (is_pending && !mutant::Is(mutant::kChangeBeforeCommit) && !mutant::Is(mutant::kTwoChanges)) return 0;
+    if (!committed_in_term()) return 0;
+    if (log_.applied_index() < pending_configuration_index_) return 0;
   }
   Entry entry;
   entry.index = log_.last_index() + 1;
@@ -383,8 +380,7 @@ Output Raft::TakeOutput() {
     Message response = NewMessage(MessageKind::kAppendResponse, leader_);
     response.index = acknowledge_index_;
     response.is_full = has_told_full_ = IsFull();
-    const bool is_early = mutant::Is(mutant::kAppendAckedEarly);
-    SendDurable(std::move(response), acknowledge_index_ > log_.durable_index() && !is_early);
+    SendDurable(std::move(response), acknowledge_index_ > log_.durable_index());
   }
   if (reads_not_forwarded_ > 0) ForwardReads();
   output.messages = std::exchange(messages_, {});

@@ -12,7 +12,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/raft/raft.h"
 
 namespace keyway::raft {
@@ -67,11 +66,9 @@ void Raft::BecomeCandidate(bool forced) {
   role_ = Role::kCandidate;
   heartbeat_elapsed_ = 0;
   forced_ = forced;
-  own_vote_pending_ = !mutant::Is(mutant::kOwnVoteEarly);
+  own_vote_pending_ = true;
   own_vote_seq_ = 0;
-  if (!own_vote_pending_) votes_.Record(options_.id, true);
   RequestVotes();
-  if (!own_vote_pending_) CheckVotes();
 }
 
 void Raft::BecomeLeader() {
@@ -116,8 +113,6 @@ void Raft::RequestVote(NodeId voter) {
   if (is_pre_vote) {
     request.term = NextTerm();
     Send(std::move(request));
-  } else if (mutant::Is(mutant::kOwnVoteEarly)) {
-    Send(std::move(request));
   } else {
     request.forced = forced_;
     SendDurable(std::move(request), true);
@@ -134,7 +129,7 @@ Message Raft::NewVoteResponse(MessageKind kind, NodeId to) const {
 
 void Raft::CheckVotes() {
   // By the members that a committed change leaves: OnApplied() looks again.
-  if (log_.UnappliedConfiguration() != 0 && !mutant::Is(mutant::kCampaignUnapplied)) return;
+  if (log_.UnappliedConfiguration() != 0) return;
   switch (votes_.Result(configuration_.voters)) {
     case VoteResult::kPending:
       return;
@@ -166,10 +161,9 @@ bool Raft::SettleRivalry(const Message& message) {
 void Raft::HandleVoteRequest(const Message& message) {
   const bool is_pre_vote = message.kind == MessageKind::kPreVote;
   // A PreVote for a later term binds nobody. Else: one vote for each term, and none beside a leader.
-  const bool is_free = (is_pre_vote && message.term > term_) || vote_ == message.from ||
-                       ((vote_ == 0 || mutant::Is(mutant::kTwoVotes)) && leader_ == 0);
-  const bool is_up_to_date =
-      MayVoteFor(message.index, message.log_term) || mutant::Is(mutant::kVoteForStaleLog);
+  const bool is_free =
+      (is_pre_vote && message.term > term_) || vote_ == message.from || (vote_ == 0 && leader_ == 0);
+  const bool is_up_to_date = MayVoteFor(message.index, message.log_term);
   const bool grant = is_free && is_up_to_date;
   // A rival may still have had the leader when it was asked. Only the one that goes first asks again, or it had no end.
   if (is_pre_vote && role_ == Role::kPreCandidate && !votes_.Answered(message.from) &&
@@ -193,7 +187,6 @@ void Raft::HandleVoteRequest(const Message& message) {
     vote_ = message.from;
     ResetElectionTimer();
   }
-  if (mutant::Is(mutant::kVoteBeforeDurable)) return Send(std::move(response));
   SendDurable(std::move(response), false);
 }
 
@@ -203,7 +196,7 @@ void Raft::HandleVoteRequest(const Message& message) {
 // refuses if its log is longer.
 void Raft::HandleVoteResponse(const Message& message) {
   const bool is_known = log_.Matches(message.commit, message.log_term) && role_ != Role::kLeader;
-  if (is_known && !mutant::Is(mutant::kCommitNotLearned)) log_.CommitTo(message.commit);
+  if (is_known) log_.CommitTo(message.commit);
   const bool is_pre_vote = message.kind == MessageKind::kPreVoteResponse;
   if (role_ != (is_pre_vote ? Role::kPreCandidate : Role::kCandidate)) return;
   // A granted PreVote carries the term it was asked for, everything else the term we are in.
@@ -291,7 +284,7 @@ void Raft::TickFollower() {
 void Raft::TickLeader() {
   if (election_elapsed_ >= options_.election_ticks) {
     election_elapsed_ = 0;
-    if (!QuorumActive() && !mutant::Is(mutant::kQuorumNotChecked)) return BecomeFollower(term_, 0);
+    if (!QuorumActive()) return BecomeFollower(term_, 0);
   }
   if (const Progress* const to = FindPeer(transferee_);
       to == nullptr || ++transfer_elapsed_ >= to->transfer_ticks_max) {

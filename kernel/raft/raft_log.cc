@@ -5,7 +5,6 @@
 #include <iterator>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::raft {
 
@@ -104,9 +103,8 @@ void RaftLog::TruncateFrom(uint64_t index) {
   for (; last_index() >= index; entries_.pop_back()) cached_bytes_ -= Cost(entries_.back());
   while (!runs_.empty() && runs_.back().first >= index) runs_.pop_back();
   while (!configurations_.empty() && configurations_.back() >= index) configurations_.pop_back();
-  if (!mutant::Is(mutant::kDurableNotCut)) durable_ = std::min(durable_, index - 1);
+  durable_ = std::min(durable_, index - 1);
   untaken_ = std::min(untaken_, index);
-  if (mutant::Is(mutant::kStaleWriteCounts)) return;
   for (Write& write : writes_) write.last = std::min(write.last, index - 1);
 }
 

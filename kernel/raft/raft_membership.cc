@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/raft/raft.h"
 
 namespace keyway::raft {
@@ -94,7 +93,7 @@ bool Raft::InstallSnapshot(uint64_t index, uint64_t term, const Configuration& c
     acknowledge_pending_ = false;
   }
   CheckPromise();
-  if (!mutant::Is(mutant::kSnapshotKeepsMembers)) ApplyConfiguration(configuration);
+  ApplyConfiguration(configuration);
   return !keep;
 }
 
@@ -104,8 +103,7 @@ void Raft::OnSnapshotSent(NodeId peer_id, uint64_t index) {
   if (peer == nullptr) return;
   if (index > log_.commit_index()) index = 0;  // Not a snapshot of ours.
   if (index > 0) peer->OnMatch(index);
-  const bool is_forgotten = index == 0 && mutant::Is(mutant::kSnapshotFailureForgotten);
-  if (peer->state == ProgressState::kSnapshot && !is_forgotten) {
+  if (peer->state == ProgressState::kSnapshot) {
     peer->BecomeProbe();
     if (index == 0) {
       // After the next answer to a heartbeat, ask anew where the peer is: it may have more than a

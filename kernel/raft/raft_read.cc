@@ -16,7 +16,6 @@
 
 #include "kernel/base/check.h"
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/raft/raft.h"
 
 namespace keyway::raft {
@@ -61,9 +60,7 @@ void Raft::HandleReadIndex(const Message& message) {
 
 // Before an entry of this term is committed the commit index may be behind (dissertation 6.4, step 1).
 bool Raft::CanStartReadRound() const {
-  const bool may_serve =
-      committed_in_term() || (mutant::Is(mutant::kReadBeforeCommit) && role_ == Role::kLeader);
-  return reads_not_started_ > 0 && may_serve && read_round_ - confirmed_round_ < kRoundsInflightMax;
+  return reads_not_started_ > 0 && committed_in_term() && read_round_ - confirmed_round_ < kRoundsInflightMax;
 }
 
 // What some client may have seen the effects of: other members apply what is committed on their own, and so did those of
@@ -72,8 +69,7 @@ bool Raft::CanStartReadRound() const {
 // The result holds for the moment at which the read round `round` began.
 uint64_t Raft::ShownIndexAt(uint64_t round) const {
   if (peers_.empty()) return std::max(log_.applied_index(), removed_since_index_);
-  uint64_t index = mutant::Is(mutant::kOthersForgotten) ? log_.applied_index() : log_.commit_index();
-  if (mutant::Is(mutant::kAnnouncedUnread)) return index;
+  uint64_t index = log_.commit_index();
   for (const Progress& peer : peers_)
     index = std::max(index, peer.read_round >= round ? peer.shown : peer.announced);
   return index;
@@ -81,7 +77,7 @@ uint64_t Raft::ShownIndexAt(uint64_t round) const {
 
 bool Raft::HasApplied(uint64_t index, uint64_t term) const {
   if (index <= applied_index()) return true;
-  return TermAt(applied_index()) > term && !mutant::Is(mutant::kReadAwaitsLostIndex);
+  return TermAt(applied_index()) > term;
 }
 
 void Raft::StartReadRound() {
@@ -98,7 +94,7 @@ void Raft::StartReadRound() {
 // A follower commits an announced entry only once it is on its disk, and that still holds after a restart.
 void Raft::RecordReadRound(Progress& peer, const Message& response) {
   if (response.context <= peer.read_round || response.context > read_round_) return;
-  peer.read_round = mutant::Is(mutant::kAnyAnswerConfirms) ? read_round_ : response.context;
+  peer.read_round = response.context;
   peer.shown = response.commit == 0 ? peer.announced : std::min(peer.announced, response.commit - 1);
   ConfirmReads();
 }
@@ -106,7 +102,6 @@ void Raft::RecordReadRound(Progress& peer, const Message& response) {
 void Raft::ConfirmReads() {
   KW_CHECK(role_ == Role::kLeader);
   VoterValues rounds;
-  if (mutant::Is(mutant::kStaleRead)) rounds.assign(configuration_.voters.size() + 1, read_round_);
   if (IsVoter()) rounds.push_back(read_round_);
   for (const Progress& peer : peers_) {
     if (!peer.is_learner) rounds.push_back(peer.read_round);

@@ -10,7 +10,6 @@
 
 #include "kernel/base/check.h"
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/raft/raft.h"
 
 namespace keyway::raft {
@@ -101,13 +100,12 @@ void Raft::HandleAppend(Message message) {
     response.log_term = hint_term;
     return SendDurable(std::move(response), false);
   }
-  if (mutant::Is(mutant::kAppendCutsTail)) log_.TruncateFrom(last_new + 1);
   for (; at < message.entries.size(); ++at) {
     Entry& entry = message.entries[at];
     if (log_.Matches(entry.index, entry.term)) continue;
     // What was on the way when the leader was told is taken, or a slow link would have carried it for nothing. The
     // rest is asked for again when the leader finds out that it is not here.
-    if (IsFull(mutant::Is(mutant::kFullRefuses) ? 0 : options_.inflight_bytes_max)) {
+    if (IsFull(options_.inflight_bytes_max)) {
       log_.CommitTo(std::min(message.commit, entry.index - 1));
       return Acknowledge(entry.index - 1);
     }
@@ -121,13 +119,10 @@ void Raft::HandleAppend(Message message) {
 void Raft::HandleHeartbeat(const Message& message) {
   if (!HearLeader(message.from)) return;
   settled_index_ = std::max(settled_index_, message.index);
-  if (mutant::Is(mutant::kHeartbeatAnnounces)) log_.SetAnnouncedIndex(message.hint);
   // At most what we have acknowledged to this leader. The entry has to be there, and not only its index: a node that
   // was set back to an earlier moment may have others.
-  const bool by_index = mutant::Is(mutant::kHeartbeatCommits) || mutant::Is(mutant::kHeartbeatByIndex);
-  const bool is_there = message.commit <= log_.commit_index() ||
-                        log_.Matches(message.commit, message.log_term) ||
-                        (by_index && message.commit <= log_.last_index());
+  const bool is_there =
+      message.commit <= log_.commit_index() || log_.Matches(message.commit, message.log_term);
   if (is_there) {
     log_.CommitTo(std::max(message.commit, log_.commit_index()));
   } else if (!IsBehindPromise()) {
@@ -170,7 +165,7 @@ void Raft::HandleAppendResponse(const Message& message) {
       if (grew && peer->match + 1 >= log_.first_index()) peer->BecomeReplicate();
       break;
     case ProgressState::kReplicate:
-      if (!mutant::Is(mutant::kWindowNeverFreed)) peer->inflights.FreeTo(message.index);
+      peer->inflights.FreeTo(message.index);
       break;
   }
   send_pending_ = true;
@@ -201,7 +196,7 @@ void Raft::HandleHeartbeatResponse(const Message& message) {
   if (peer == nullptr) return;
   peer->Heard();
   peer->is_full = message.is_full;
-  peer->paused = peer->paused && mutant::Is(mutant::kProbeStaysPaused);
+  peer->paused = false;
   if (peer->match < log_.last_index()) peer->probe_now = true;
   send_pending_ = true;
   RecordReadRound(*peer, message);
@@ -222,7 +217,7 @@ void Raft::MaybeCommit() {
   }
   KW_CHECK(matches.size() == configuration_.voters.size());
   const uint64_t index = QuorumValue(std::move(matches));
-  if (index < term_start_index_ && !mutant::Is(mutant::kOldTermCommitted)) return;
+  if (index < term_start_index_) return;
   if (!log_.CommitTo(index)) return;
   send_pending_ = true;
   ReleaseReads();
@@ -234,7 +229,6 @@ void Raft::BroadcastHeartbeat() {
   for (Progress& peer : peers_) {
     Message heartbeat = NewMessage(MessageKind::kHeartbeat, peer.id);
     heartbeat.commit = std::min(peer.match, log_.commit_index());
-    if (mutant::Is(mutant::kHeartbeatCommits)) heartbeat.commit = log_.commit_index();
     if (const std::optional<uint64_t> term = log_.TermAt(heartbeat.commit); term.has_value()) {
       heartbeat.log_term = *term;
     } else {

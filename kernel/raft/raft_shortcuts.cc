@@ -9,7 +9,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/raft/raft.h"
 
 namespace keyway::raft {
@@ -28,13 +27,13 @@ bool IsAboutToStore(const Progress& peer, uint64_t index) {
 // Only the leader decides this, because a follower's configuration can be outdated.
 bool Raft::FormsQuorumWith(const Progress& peer) const {
   const bool is_changing = log_.applied_index() < pending_configuration_index_;
-  if (!committed_in_term() || (is_changing && !mutant::Is(mutant::kShortcutDuringChange))) return false;
-  if (peer.is_learner && !mutant::Is(mutant::kLearnerIsQuorum)) return false;
-  return QuorumSize(configuration_.voters.size()) <= 2 || mutant::Is(mutant::kPairIsQuorum);
+  if (!committed_in_term() || is_changing) return false;
+  if (peer.is_learner) return false;
+  return QuorumSize(configuration_.voters.size()) <= 2;
 }
 
 bool Raft::IsConfirmedBy(NodeId peer, uint64_t term) const {
-  if (term != term_ && !mutant::Is(mutant::kOldTermConfirms)) return false;
+  if (term != term_) return false;
   const auto found = std::ranges::find(peers_, peer, &Progress::id);
   return found != peers_.end() && FormsQuorumWith(*found);
 }
@@ -56,8 +55,7 @@ bool Raft::IsShownIndexOverdue() const {
 
 // Returns the index to announce, or 0 if the peer would gain nothing.
 uint64_t Raft::FindAnnouncement(const Progress& peer) const {
-  const uint64_t durable = mutant::Is(mutant::kAnnouncedEarly) ? log_.last_index() : log_.durable_index();
-  const uint64_t index = std::min(peer.awaited, durable);
+  const uint64_t index = std::min(peer.awaited, log_.durable_index());
   if (index <= std::max(peer.announced, log_.commit_index())) return 0;
   return FormsQuorumWith(peer) && AreVotersAboutToStore(index) ? index : 0;
 }
@@ -82,7 +80,7 @@ void Raft::SendAnnouncements() {
 
 uint64_t Raft::confirmed_term() const {
   const bool has_lost_log = IsBehindPromise() || lost_.index != 0;
-  return has_lost_log && !mutant::Is(mutant::kLostLogConfirms) ? 0 : term_;
+  return has_lost_log ? 0 : term_;
 }
 
 // An announcement can overtake its entries, so the follower keeps it for the rest of the term.
@@ -94,11 +92,9 @@ void Raft::HandleAnnouncement(const Message& message) {
 
 // An entry of the current term proves that this log equals the leader's up to there (Raft paper, 5.3 and 5.4.2).
 void Raft::CommitAnnounced() {
-  const uint64_t durable =
-      mutant::Is(mutant::kCommitWithoutOwnCopy) ? log_.last_index() : log_.durable_index();
-  const uint64_t index = std::min(log_.announced_index(), durable);
+  const uint64_t index = std::min(log_.announced_index(), log_.durable_index());
   if (index <= log_.commit_index() || confirmed_term() == 0) return;
-  if (log_.Matches(index, term_) || mutant::Is(mutant::kAnnouncedByIndex)) log_.CommitTo(index);
+  if (log_.Matches(index, term_)) log_.CommitTo(index);
 }
 
 }  // namespace keyway::raft

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/engine/format1.h"
 #include "kernel/replica/log/log_owner.h"
 #include "kernel/replica/membership/replace_hint.h"
@@ -256,7 +255,7 @@ bool Recovery::Restart(std::string* error) {
     if (!engine_->WriteNow(batch, error)) return false;
   }
   if (!DropUnusedCheckpoint(error)) return false;
-  if (out_.meta.is_log_reset && !mutant::Is(mutant::kLogResetStays) && !ForgetLogReset(error)) return false;
+  if (out_.meta.is_log_reset && !ForgetLogReset(error)) return false;
   raft::InitialState& log = out_.log;
   log.configuration = state_->members.Configuration();
   if (out_.meta.promise.has_value()) {

@@ -7,7 +7,6 @@
 
 #include "kernel/base/caller.h"
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/service/admission/touches.h"
 #include "kernel/service/verbs.h"
 
@@ -23,7 +22,6 @@ constexpr size_t kQueriesMax = 4 * kRequestsWaitingMax;  // Of other members, at
 
 void LeaseRequests::Start(Answer answer) {
   if (parts_.raft->role() == raft::Role::kLeader) return StartOnLeader(std::move(answer));
-  if (mutant::Is(mutant::kFollowerAnswersLease)) return parts_.reads->AddLinearizable(std::move(answer));
   const uint64_t query = next_query_++;
   Asked& asked = asked_[query];
   asked.answer = std::move(answer);
@@ -39,7 +37,7 @@ void LeaseRequests::StartOnLeader(Answer answer) {
 
 void LeaseRequests::Run(Answer answer) {
   LeaseTable& leases = *parts_.state->leases;
-  if (!leases.primary() && !mutant::Is(mutant::kFollowerAnswersLease)) {
+  if (!leases.primary()) {
     return Start(std::move(answer));  // Leadership moved while it waited.
   }
   const int64_t id = answer.As<kw_lease_request>().id;
@@ -137,7 +135,6 @@ bool LeaseRequests::Step() {
 // Other announced entries do not change the lease's time, so a renewal does not wait for them.
 bool LeaseRequests::IsChangeAnnounced(int64_t lease) {
   const raft::Raft& raft = *parts_.raft;
-  if (mutant::Is(mutant::kRenewalMissesAnnounced)) return false;
   for (scanned_index_ = std::max(scanned_index_, raft.commit_index()); scanned_index_ < raft.ShownIndex();) {
     Arena arena;
     Proposal proposal;

@@ -5,7 +5,6 @@
 
 #include "kernel/base/caller.h"
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/base/request_weight.h"
 #include "kernel/service/users/initial_auth.h"
 #include "kernel/service/admission/touches.h"
@@ -442,7 +441,7 @@ void Service::GiveUpState() {
 
 void Service::TakeUpState(const Applied& applied) {
   UpdateAwaitsAuth(*parts_.state, parts_.self);
-  if (!mutant::Is(mutant::kSnapshotKeepsOptions)) parts_.self->host->OnRulesChanged(KW_RULE_SETTING);
+  parts_.self->host->OnRulesChanged(KW_RULE_SETTING);
   watches.TakeUpState(applied);
   proposals.OnInstalled();
 }

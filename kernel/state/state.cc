@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/coding.h"
-#include "kernel/base/mutant.h"
 #include "kernel/state/tables.h"
 
 namespace keyway::core {
@@ -79,7 +78,7 @@ bool State::RestoreMember(std::string_view key, std::string_view value, Membersh
 
 Outcome State::ApplyGrant(int64_t lease, int64_t ttl_s, uint64_t now_ms) {
   const Outcome outcome = leases->Grant(lease, ttl_s, static_cast<int64_t>(now_ms));
-  if (outcome.ok() && !mutant::Is(mutant::kLeaseUnsaved)) SaveLease(lease, LeaseValue(lease), true);
+  if (outcome.ok()) SaveLease(lease, LeaseValue(lease), true);
   return outcome;
 }
 
@@ -92,8 +91,7 @@ void State::ApplyLeaseCheckpoint(int64_t lease, int64_t remaining_s) {
 
 Outcome State::ApplyMemberChange(const MemberChange& change) {
   const Outcome outcome = members.Apply(change);
-  if (!outcome.ok() || (change.kind == ChangeKind::kPromote && mutant::Is(mutant::kPromotionUnsaved))) return outcome;
-  if (change.kind == ChangeKind::kDemote && mutant::Is(mutant::kDemotionUnsaved)) return outcome;
+  if (!outcome.ok()) return outcome;
   SaveMember(change.member.id);
   // A voter's new site name can change the role of every learner.
   for (const auto& [id, member] : members.members()) {

@@ -4,7 +4,6 @@
 // StoreWriter.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <cstring>
 #include <deque>
@@ -15,7 +14,6 @@
 
 #include "kernel/base/bytes.h"
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/state/store_format.h"
 #include "keyway/kv_store.h"
@@ -96,9 +94,6 @@ class StoreBatch {
       mvcc::EncodeRevisionKey(revision, key);
       ops.push_back({KW_KV_DELETE, kTableRevisions, ToSlice({key, mvcc::kRevisionKeyBytes}), {}});
       key += mvcc::kRevisionKeyBytes;
-    }
-    if (mutant::Is(mutant::kDeletesFirst)) {
-      std::rotate(ops.begin(), ops.begin() + static_cast<ptrdiff_t>(records_.size()), ops.end());
     }
     for (const Op& op : ops_) ops.push_back(op.ToAbi());
     return ops;

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "kernel/base/coding.h"
-#include "kernel/base/mutant.h"
 #include "keyway/crc32c.h"
 
 namespace keyway::core {
@@ -72,7 +71,6 @@ std::optional<Identity> DecodeIdentity(std::string_view bytes) {
 }
 
 bool IsRecordAbove(int64_t revision, std::string_view key) {
-  if (mutant::Is(mutant::kRecordsAheadBelieved)) return false;
   return key.size() >= sizeof(uint64_t) && static_cast<int64_t>(ReadBigEndian64(key.data())) > revision;
 }
 

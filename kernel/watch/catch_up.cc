@@ -6,7 +6,6 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/watch/watch_hub.h"
 
 namespace keyway::watch {
@@ -83,14 +82,6 @@ void WatchHub::StartRecent(const Watch& first, size_t changes_max) {
   Slice slice = trash_.TakeEmpty();
   slice.from = first.next_revision;
   slice.reached = EndOfSlice(slice.from, changes_max);
-  if (mutant::Is(mutant::kSliceSplitsRevision)) {
-    const std::deque<mvcc::Change>& recent = source_->recent();
-    const auto at = recent.begin() + static_cast<ptrdiff_t>(FirstAfter(recent, {slice.from - 1, kLastSub}));
-    const size_t count = std::min(changes_max, static_cast<size_t>(recent.end() - at));
-    slice.changes.assign(at, at + static_cast<ptrdiff_t>(count));
-    slice.is_whole = true;
-    if (count == changes_max) slice.reached = slice.changes.back().revision.main;
-  }
   Start(std::move(slice), /*is_new=*/false, /*has_slot=*/false);
 }
 

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/watch/watch_hub.h"
 
 namespace keyway::watch {
@@ -96,7 +95,7 @@ bool WatchHub::GiveToSynced(size_t* work) {
         __builtin_prefetch(&ahead->ctx);
         __builtin_prefetch(&ahead->flags);
       }
-      const bool is_future = watch->next_revision > reached && !mutant::Is(mutant::kFutureWatchGetsOld);
+      const bool is_future = watch->next_revision > reached;
       if (watch->served == run_.number || is_future) {
         --*work;
         ++run_.watch;
@@ -177,7 +176,7 @@ int64_t WatchHub::Emit(Watch* watch, const EventList& list, int64_t reached, siz
   // Most take the list as it is.
   const bool is_cut = is_old || (list.cost > static_cast<uint64_t>(std::max<int64_t>(watch->credit, 0)));
   *work -= std::min(*work, is_cut ? 1 + list.count / 8 : 1);
-  if (is_old && !mutant::Is(mutant::kFutureWatchGetsOld)) {
+  if (is_old) {
     begin = std::partition_point(
         begin, end, [watch](const kw_event* event) { return event->mod_revision < watch->next_revision; });
     cost = 0;
@@ -192,7 +191,7 @@ int64_t WatchHub::Emit(Watch* watch, const EventList& list, int64_t reached, siz
   if (!watch->may_take()) return (*begin)->mod_revision;
   uint64_t credit = static_cast<uint64_t>(watch->credit);
   // A revision is delivered whole, also one that is beyond the credit.
-  const bool is_beyond = cost > credit && !mutant::Is(mutant::kCreditExceeded);
+  const bool is_beyond = cost > credit;
   if (is_beyond && (*begin)->mod_revision != end[-1]->mod_revision) {
     cost = 0;
     for (stop = begin; stop != end && cost < credit;) {
@@ -200,10 +199,9 @@ int64_t WatchHub::Emit(Watch* watch, const EventList& list, int64_t reached, siz
       for (; stop != end && (*stop)->mod_revision == main; ++stop) cost += EventCost(**stop);
     }
   }
-  if (stop != end && !mutant::Is(mutant::kSlowWatchLoses)) stop_revision = (*stop)->mod_revision;
+  if (stop != end) stop_revision = (*stop)->mod_revision;
   // Some clients go on after the header's revision when they connect again: nothing may be owed below it.
-  int64_t told = stop_revision == 0 ? reached : stop_revision - 1;
-  if (mutant::Is(mutant::kHeaderAhead)) told = revision_;
+  const int64_t told = stop_revision == 0 ? reached : stop_revision - 1;
   kw_watch_batch* batch =
       outbox_.Add(watch->sink, KW_WATCH_EVENTS, watch->ctx, told, matcher_.maybe_events());
   batch->events = begin;
@@ -287,8 +285,7 @@ bool WatchHub::CancelCompacted(size_t* work) {
   if (!lost_.ok()) {
     if (!CancelBefore(registry_.lagging(), recent_from, lost_, 0, work)) return false;
     if (has_lost_previous_ && !CancelBefore(registry_.blocked(), revision_ + 1, lost_, 0, work)) return false;
-  } else if (!mutant::Is(mutant::kCompactedWatchStays) &&
-             !CancelBefore(registry_.lagging(), std::min(compact_revision, recent_from),
+  } else if (!CancelBefore(registry_.lagging(), std::min(compact_revision, recent_from),
                            Failure(KW_DETAIL_COMPACTED), compact_revision, work)) {
     return false;
   }
@@ -335,9 +332,8 @@ bool WatchHub::FallBehind(size_t* work) {
   for (fall_.left = std::min(fall_.left, registry_.size()); fall_.left > 0; --fall_.left, --*work) {
     if (*work == 0) return false;
     Watch* watch = registry_.all()[fall_.left - 1];
-    if (watch->lagging || mutant::Is(mutant::kSkipInSnapshot)) continue;
-    int64_t has = watch->served == run_.number ? std::max(fall_.part, given_) : given_;
-    if (mutant::Is(mutant::kReplayAfterSnapshot)) has = watch->next_revision - 1;
+    if (watch->lagging) continue;
+    const int64_t has = watch->served == run_.number ? std::max(fall_.part, given_) : given_;
     const int64_t next = std::max(watch->next_revision, has + 1);
     if (next > fall_.to) continue;
     progress_.OnLagging(*watch);

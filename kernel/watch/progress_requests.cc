@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/watch/progress_requests.h"
 
-#include "kernel/base/mutant.h"
-
 namespace keyway::watch {
 
 void ProgressRequests::Add(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx) {
@@ -32,8 +30,8 @@ bool ProgressRequests::CheckWatches(const Request& request, int64_t revision, si
     Watch* watch = registry_->Find(request.ids[next_]);
     if (watch == nullptr || watch->progress == serial_) continue;
     // A future start: nothing may be said about revisions before it.
-    const bool is_future = watch->next_revision > revision + 1 && !mutant::Is(mutant::kFutureProgress);
-    is_void_ = is_future || (watch->lagging && !mutant::Is(mutant::kProgressAhead));
+    const bool is_future = watch->next_revision > revision + 1;
+    is_void_ = is_future || watch->lagging;
     watch->progress = serial_;
     ++found_;
     has_redirectable_ |= watch->is_redirectable;

@@ -6,7 +6,6 @@
 
 #include "kernel/base/caller.h"
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "keyway/crc32c.h"
 
 namespace keyway::watch {
@@ -95,7 +94,7 @@ void WatchHub::Credit(uint64_t id, uint64_t bytes) {
   Watch* watch = registry_.Find(id);
   if (watch == nullptr) return;
   watch->credit = AddCredit(watch->credit, bytes);
-  if (!mutant::Is(mutant::kCreditForgotten)) registry_.UpdateReady(watch);
+  registry_.UpdateReady(watch);
 }
 
 void WatchHub::WithholdCredit(uint64_t id, int64_t credit) {

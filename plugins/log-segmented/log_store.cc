@@ -8,7 +8,6 @@
 #include <cstring>
 
 #include "keyway/crc32c.h"
-#include "mutant.h"
 
 namespace keyway::log_segmented {
 namespace {
@@ -197,8 +196,7 @@ int32_t LogStore::Add(std::span<const kw_log_entry> entries, const kw_hard_state
     pending_.spans.Append(flush.segment->header.number, entry.index);
     pending_.last = entry.index;
   }
-  const bool is_lost = mutant::Is(mutant::kVoteAloneLost) && entries.empty();
-  if (maybe_hard_state != nullptr && !is_lost) pending_.hard_state = *maybe_hard_state;
+  if (maybe_hard_state != nullptr) pending_.hard_state = *maybe_hard_state;
   Submit(flush, completion, &lock);
   return KW_PENDING;
 }
@@ -414,7 +412,6 @@ void LogStore::WriteFlush(Flush& flush) {
     const uint64_t before_ns = clock_.MonoNs();
     metrics_.write_seconds.ObserveNs(before_ns - begin_ns);
     status = file.Sync();
-    if (mutant::Is(mutant::kSyncRetried) && !status.ok()) status = file.Sync();
     // Alerts on this metric expect the whole wait for the disk, which a direct write has begun.
     metrics_.fsync_seconds.ObserveNs(clock_.MonoNs() - (file.IsAppendingDirectly() ? begin_ns : before_ns));
   }

@@ -9,7 +9,6 @@
 #include "keyway/crc32c.h"
 #include "keyway/formats.h"
 #include "layout/engine_files.h"
-#include "mutant.h"
 
 namespace keyway::log_segmented {
 namespace {
@@ -123,7 +122,7 @@ uint64_t ScanFlush(std::span<const uint8_t> bytes, const SegmentHeader& header, 
     if (scanned.type == RecordType::kEntry) {
       if (PaddedBytes(scanned.data_bytes) > bytes.size() - offset) return 0;
       const uint32_t crc = kw_crc32c(0, bytes.data() + offset, scanned.data_bytes);
-      if (crc != Load<uint32_t>(record + 56) && !mutant::Is(mutant::kDataUnchecked)) return 0;
+      if (crc != Load<uint32_t>(record + 56)) return 0;
       offset += PaddedBytes(scanned.data_bytes);
     }
     records->push_back(scanned);

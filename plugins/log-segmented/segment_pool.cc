@@ -11,7 +11,6 @@
 
 #include "checkpoint.h"
 #include "kept.h"
-#include "mutant.h"
 
 namespace keyway::log_segmented {
 namespace {
@@ -51,7 +50,7 @@ Status Finish(FileSystem& file_system, const std::string& directory, Segment& se
   const std::string from = directory + "/" + kSpareName;
   const std::string to = directory + "/" + segment.name();
   if (Status status = file_system.Rename(from, to); !status.ok()) return status;
-  return mutant::Is(mutant::kNameUnsynced) ? Status() : file_system.SyncDirectory(directory);
+  return file_system.SyncDirectory(directory);
 }
 
 }  // namespace

@@ -6,7 +6,6 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/base/mutant.h"
 #include "kernel/replica/membership/replace_hint.h"
 
 namespace keyway::core {
@@ -196,7 +195,7 @@ void Damage::Tick() {
     StartScrub();
     parts_.peers->GreetAll();  // Who the members are now, the answers say.
   }
-  if (tick >= fences_from_tick_ || mutant::Is(mutant::kDamagedEndsAlways)) {
+  if (tick >= fences_from_tick_) {
     return parts_.self->Fail("this member fences itself: " + what_ + kReplaceHint, FailureReason::kFenced);
   }
   // If it stands still, leases do, too.

@@ -5,8 +5,6 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/base/mutant.h"
-
 namespace keyway::core {
 namespace {
 
@@ -106,7 +104,7 @@ void DigestMarks::OnReport(uint64_t from, Reader* reader) {
   if (!reader->ok() || raft.role() != raft::Role::kLeader) return;
   // A follower can apply a mark before the leader does.
   const bool is_early = mark > std::max(round_.mark, raft.applied_index()) && mark <= raft.last_index();
-  if (is_early && !mutant::Is(mutant::kEarlyDigestDropped)) round_ = {.mark = mark};
+  if (is_early) round_ = {.mark = mark};
   Count(from, mark, digest);
 }
 

@@ -4,8 +4,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "kernel/base/mutant.h"
-
 namespace keyway::core {
 namespace {
 
@@ -47,7 +45,7 @@ uint64_t DiskStall::CheckLog(const Look& look, uint64_t now_ms) {
   others_ms_ = std::min(others_ms_, others_ms);
   if (left_ms_ == 0 || now_ms >= left_ms_ + kRememberedMs) limit_ms_ = patience_ms_;
   const uint64_t stalled_ms = now_ms - since_ms_;
-  const bool is_slower = stalled_ms / 2 >= others_ms_ || mutant::Is(mutant::kSlowLeadersCircle);
+  const bool is_slower = stalled_ms / 2 >= others_ms_;
   if (!is_slower || stalled_ms < limit_ms_) return 0;
   left_ms_ = since_ms_ = now_ms;
   limit_ms_ *= 2;

@@ -3,7 +3,6 @@
 
 #include <utility>
 
-#include "kernel/base/mutant.h"
 #include "keyway/crc32c.h"
 
 namespace keyway::core {
@@ -41,7 +40,7 @@ bool ReadLogUsage(const LogPlugin& log, uint64_t bytes_max, kw_log_usage* usage)
 }
 
 bool LogLane::IsWritten(const LogJob& job) {
-  if (job.code != KW_OK && !mutant::Is(mutant::kLogErrorIgnored)) {
+  if (job.code != KW_OK) {
     self_->Fail("the log cannot be written: " + job.error, job.reason);
   }
   return !self_->failed();
@@ -52,16 +51,14 @@ void LogLane::Append(raft::Append append) {
   job->entries = std::move(append.entries);
   if (append.hard_state.has_value()) {
     const raft::HardState& state = *append.hard_state;
-    job->hard_state =
-        kw_hard_state{state.term, mutant::Is(mutant::kVoteUnsaved) ? 0 : state.vote, state.commit};
+    job->hard_state = kw_hard_state{state.term, state.vote, state.commit};
   }
   self_->background->BeginAppend();
   job->on_complete = [this, seq = append.seq](LogJob* done) {
     self_->background->EndAppend();
-    if (IsWritten(*done) && !mutant::Is(mutant::kAckBeforeSync)) raft_->OnDurable(seq);
+    if (IsWritten(*done)) raft_->OnDurable(seq);
   };
   executor_->Submit(Lane::kLog, std::move(job));
-  if (mutant::Is(mutant::kAckBeforeSync)) raft_->OnDurable(append.seq);
 }
 
 void LogLane::WriteBootstrap(const raft::InitialState& log, std::function<void()> then) {

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/replica/membership/discovery.h"
 #include "kernel/replica/recovery.h"
 #include "kernel/replica/settings.h"
@@ -179,7 +178,7 @@ void ClusterProbe::OnReply(const DiscoveryReply& reply) {
 
 // This member may know no URL of the promoted site. Other verdicts wait for a reply, which tells more.
 void ClusterProbe::OnRequest(const DiscoveryRequest& request) {
-  if (!request.sender.has_value() || mutant::Is(mutant::kRemovedSiteUnfenced)) return;
+  if (!request.sender.has_value()) return;
   const PeerStanding peer{.history = DecodeHistory(request.history),
                           .cluster_id = request.sender->cluster_id};
   if (JudgeContact(parts_.fence->DescribeSelf(), peer) == Verdict::kFence)
@@ -257,11 +256,11 @@ void ClusterProbe::JudgeReply(Target* target) {
       own.may_leave && HasListened(self) && !has_had_leader_ && !has_rival_ && !IsQuorumPresent();
   const PeerStanding peer = DescribePeer(*target->reply, own);
   const Verdict verdict = JudgeContact(own, peer);
-  if (verdict == Verdict::kFence && !mutant::Is(mutant::kRemovedSiteUnfenced)) {
+  if (verdict == Verdict::kFence) {
     parts_.fence->YieldTo(peer.history.back().epoch, peer.history);
   } else if (verdict == Verdict::kJoin) {
     const uint64_t epoch = peer.history.empty() ? 0 : peer.history.back().epoch;
-    KW_CHECK(epoch >= parts_.raft->applied_epoch() || mutant::Is(mutant::kEarlierHistoryJoined));
+    KW_CHECK(epoch >= parts_.raft->applied_epoch());
     self.Fail("this member (" + HexId(own.member_id) + ") was removed from the cluster",
               FailureReason::kRemoved);
   } else if (verdict == Verdict::kAlarm) {

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/replica/recovery.h"
 #include "kernel/replica/settings.h"
 
@@ -182,7 +181,7 @@ uint64_t Discovery::ChooseProposal() {
   const DiscoveryReply* from_member = nullptr;
   for (const Target& target : targets_) {
     if (!target.reply.has_value()) {
-      if (!target.name.empty() && !mutant::Is(mutant::kSilentMemberEmpty)) are_all_empty = false;
+      if (!target.name.empty()) are_all_empty = false;
     } else if (target.reply->state != ReplyState::kEmpty) {
       if (existing != 0 && existing != target.reply->cluster_id) return 0;
       existing = target.reply->cluster_id;
@@ -195,7 +194,7 @@ uint64_t Discovery::ChooseProposal() {
   if (from_member != nullptr) incarnations_ = from_member->incarnations;
   if (existing != 0 || !are_all_empty) return existing;
   // The other nodes need this node's proposal, so they wait too. The cluster may know only this node's URL.
-  if (!HasListened(self) && !mutant::Is(mutant::kBootstrapBeforeRedial)) return 0;
+  if (!HasListened(self)) return 0;
   planned_ = PlanMembership(self.config, incarnations_).value_or(Membership()).cluster_id();
   return IsOtherClusterHeard(planned_) ? 0 : planned_;
 }
@@ -210,7 +209,7 @@ void Discovery::UpdateProposal() {
 bool Discovery::HaveAllAgreed() const {
   return proposal_ != 0 && std::ranges::all_of(targets_, [this](const Target& target) {
            if (target.name.empty()) return true;
-           if (!target.reply.has_value()) return mutant::Is(mutant::kSilentMemberEmpty);
+           if (!target.reply.has_value()) return false;
            return target.reply->nonce == target.nonce && target.reply->cluster_id == proposal_;
          });
 }

@@ -3,8 +3,6 @@
 
 #include <utility>
 
-#include "kernel/base/mutant.h"
-
 namespace keyway::core {
 namespace {
 
@@ -39,7 +37,7 @@ bool Farewells::Tick() {
 bool Farewells::MayLeave(uint64_t member) {
   const auto at = farewells_.find(member);
   if (at != farewells_.end()) at->second.until_ms = 0;
-  return raft_->removals_settled() || mutant::Is(mutant::kRemovedLeavesEarly);
+  return raft_->removals_settled();
 }
 
 void Farewells::AddUrls(std::map<uint64_t, std::vector<std::string>>* urls) const {

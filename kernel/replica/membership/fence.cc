@@ -5,7 +5,6 @@
 
 #include "kernel/base/check.h"
 #include "kernel/base/coding.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::core {
 
@@ -97,7 +96,6 @@ bool Fence::IsHeard(const FrameHeader& header, uint64_t term, bool is_from_leade
   const raft::Raft& raft = *parts_.raft;
   const uint64_t epoch = raft::EpochOf(term), own_epoch = raft::EpochOf(raft.term());
   if (!fencing_notice_.empty() || epoch < own_epoch) return false;
-  if (mutant::Is(mutant::kTermLeaps)) return true;
   const bool is_entered = epoch == own_epoch || (epoch != 0 && epoch == raft.takeover_epoch());
   if (is_entered && (!is_from_leader || epoch == raft::EpochOf(CommittedTerm()))) {
     return epoch != own_epoch || parts_.peers->IsTermPossible(header, term);

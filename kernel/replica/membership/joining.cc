@@ -5,7 +5,6 @@
 #include <optional>
 #include <utility>
 
-#include "kernel/base/mutant.h"
 #include "kernel/replica/recovery.h"
 #include "kernel/replica/settings.h"
 
@@ -49,7 +48,7 @@ void Joining::OnFrame(const FrameHeader& header, Reader* reader) {
   if (parts_.self->config.policy.start.is_auto && !parts_.discovery->CheckOffer(header, *hello)) return;
   // The first configuration alone makes no cluster: a member whose directory was emptied may have begun with it
   // again, long after the cluster has moved on. Whoever was added was so by a leader, with a later entry.
-  if (hello->applied <= kBootstrapIndex && !mutant::Is(mutant::kFirstConfigurationJoined)) {
+  if (hello->applied <= kBootstrapIndex) {
     return parts_.peers->Ignore(header,
                                 "the sender has applied only the initial membership and knows no leader, so "
                                 "this node cannot join through it");

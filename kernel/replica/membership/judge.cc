@@ -7,7 +7,6 @@
 #include <span>
 
 #include "kernel/base/check.h"
-#include "kernel/base/mutant.h"
 #include "kernel/raft/types.h"
 
 namespace keyway::core {
@@ -32,7 +31,6 @@ bool IsRestore(const Fork& fork) { return fork.kind == ForkKind::kRestore; }
 
 // Returns whether the member can enter the epoch of `failover` without losing a write that it may have served.
 bool MayEnter(const OwnStanding& own, const Fork& failover) {
-  if (mutant::Is(mutant::kFenceIgnoresLog)) return true;
   // After a crash, the member may have forgotten that the end of its log is committed.
   if (!KeepsLog(failover, own.committed) || own.last > failover.ends.back()) return false;
   // An old voter may still count in a quorum of the old site. A member whose term is in the new epoch has rejoined, and
@@ -88,10 +86,6 @@ Verdict JudgeContact(const OwnStanding& own, const PeerStanding& peer) {
     const bool is_voter = std::ranges::binary_search(peer.history.back().voters, own.member_id);
     return verdict == Verdict::kFollow && is_voter ? verdict : Verdict::kIgnore;
   }
-  if (verdict == Verdict::kAlarm && own.may_leave &&
-      (mutant::Is(mutant::kForcedMemberObeyed) ||
-       (mutant::Is(mutant::kEarlierHistoryJoined) && peer.has_removed_us)))
-    return Verdict::kJoin;
   // No member gives up a later history for an earlier one, not even a failover that it has only voted for.
   const uint64_t epoch = peer.history.empty() ? 0 : peer.history.back().epoch;
   if (verdict == Verdict::kFence && epoch <= own.history.back().epoch) return Verdict::kIgnore;

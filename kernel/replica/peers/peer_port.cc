@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/bytes.h"
-#include "kernel/base/mutant.h"
 #include "kernel/raft/wire.h"
 
 namespace keyway::core {
@@ -49,8 +48,7 @@ void PeerPort::SendNow(const raft::Message& message) {
   for (const raft::Entry& entry : message.entries) bytes_left_ -= std::min(bytes_left_, entry.data.size());
   std::string frame = Frame(FrameKind::kRaft, message.to);
   const std::string_view body = raft::EncodeMessageHead(message, &frame);
-  const bool overtakes = message.entries.empty() && mutant::Is(mutant::kAppendOvertakes);
-  const bool is_bulk = message.kind == raft::MessageKind::kAppend && !overtakes;
+  const bool is_bulk = message.kind == raft::MessageKind::kAppend;
   Send(message.to, is_bulk ? KW_LANE_BULK : KW_LANE_CONTROL, frame, body);
 }
 
@@ -85,7 +83,6 @@ void PeerPort::SetPeers(const std::map<uint64_t, std::vector<std::string>>& urls
 
 // A cluster may get its https:// URLs before its certificates. Such a URL is harmless beside one that can be dialed.
 Outcome PeerPort::CheckUrls(const std::vector<std::string>& urls) const {
-  if (mutant::Is(mutant::kMemberUrlUnasked)) return {};
   const auto is_usable = [this](const std::string& url) {
     kw_error ignored{.size = sizeof(kw_error)};
     return transport_->check_url(plugin_, url.c_str(), &ignored) == KW_OK;

@@ -5,7 +5,6 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/base/mutant.h"
 #include "kernel/replica/membership/replace_hint.h"
 
 namespace keyway::core {
@@ -68,13 +67,13 @@ bool Peers::CheckSender(const FrameHeader& header) {
                "and [cluster] state = \"existing\". With state = \"auto\", a restart is enough");
     return false;
   }
-  if (parts_.roster->Find(header.from) == nullptr && !mutant::Is(mutant::kStrangerHeard)) {
+  if (parts_.roster->Find(header.from) == nullptr) {
     Ignore(header, "the sender is not a known member of this cluster");
     AskAround();
     return false;
   }
   const uint64_t known = parts_.incarnations->Of(header.from);
-  if (known == 0 || known == header.incarnation || mutant::Is(mutant::kIncarnationIgnored)) return true;
+  if (known == 0 || known == header.incarnation) return true;
   // A member without data must not stop a restore that was repeated. It starts over itself: see cluster_probe.h.
   if (parts_.self->config.policy.start.is_auto && parts_.raft != nullptr && parts_.raft->last_index() == 0)
     return false;
@@ -101,7 +100,7 @@ bool Peers::IsHeard(const FrameHeader& header) {
   const bool is_greeted = IsGreeted(header);
   if (is_greeted && header.start != 0) return true;  // Nobody else knows this number.
   if (!CheckSender(header)) return false;
-  if (is_greeted || mutant::Is(mutant::kStrangerHeard)) return true;
+  if (is_greeted) return true;
   // A proposal is checked like a client's request, whatever its sender remembers; see Forwarded::Sift().
   const bool is_proposal = header.kind == FrameKind::kPropose;
   if (!is_proposal || !IsProven(header)) SendHello(header.from);
@@ -153,13 +152,12 @@ std::optional<Peers::Refused> Peers::OnRefusal(const FrameHeader& header, Reader
   // For good only by a voter that is known here: a learner that was just added knows our numbers, too. Of
   // others a member with an older copy may know nothing, so it ends, and asks again when it is started.
   const Member* sender = parts_.roster->Find(header.from);
-  const bool is_voter = sender != nullptr && (!sender->is_learner || mutant::Is(mutant::kLearnerFences)) &&
-                        parts_.incarnations->Of(header.from) == header.incarnation;
+  const bool is_voter =
+      sender != nullptr && !sender->is_learner && parts_.incarnations->Of(header.from) == header.incarnation;
   return Refused{refusal->reason, refusal->lost_data && is_voter, refusal->code};
 }
 
 bool IsMeant(const Refusal& refusal, const Self& self) {
-  if (mutant::Is(mutant::kStrangerHeard)) return true;
   return refusal.incarnation == self.identity.incarnation && refusal.start == self.start;
 }
 
@@ -245,8 +243,7 @@ void Peers::Tick() {
   for (uint64_t id : parts_.roster->PeerIds()) {
     Acquaintance& peer = acquaintances_[id];
     if (is_due) peer.hellos_sent = 0;
-    const bool is_known = parts_.incarnations->Of(id) != 0 && mutant::Is(mutant::kHelloOnce);
-    if (is_leaving_ || (!peer.knows_us && !is_known)) SendHello(id);
+    if (is_leaving_ || !peer.knows_us) SendHello(id);
   }
 }
 
@@ -459,10 +456,9 @@ void Peers::Greet(const FrameHeader& header, const Hello& hello) {
     });
   }
   Acquaintance& peer = acquaintances_[id];
-  const bool is_checked = !mutant::Is(mutant::kOldCopyTaken) && !mutant::Is(mutant::kIncarnationIgnored);
   // Term 1 has no election and no leader, so a member that has discarded its bootstrap has lost no promise.
   const bool has_promised = peer.told().term > 1 || peer.told().index > 0;
-  if (has_promised && peer.HasLost(hello.found) && is_checked) {
+  if (has_promised && peer.HasLost(hello.found)) {
     return Refuse(header, RefusalCode::kOther, LostText(hello.found, peer.told()), true);
   }
   peer.Greet(header.start, hello.found);

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::core {
 namespace {
@@ -131,7 +130,7 @@ void SnapshotInstaller::Begin(uint64_t from, const Chunk& chunk) {
   const bool has_data = state.is_partial ? state.has_retired_copy : parts_.raft->applied_index() != 0;
   const bool may_discard = chunk.may_discard || parts_.self->now_ms() < std::exchange(may_discard_until_ms_, 0);
   if (has_data && may_discard) Log(parts_.self->logger, KW_LOG_WARN, "snapshot_replaces_data", {{"from", HexId(from)}});
-  if (!has_data || may_discard || mutant::Is(mutant::kSnapshotClearsFirst)) DiscardState(Phase::kDirect, "1");
+  if (!has_data || may_discard) DiscardState(Phase::kDirect, "1");
 }
 
 void SnapshotInstaller::DiscardState(Phase phase, std::string_view mark) {
@@ -144,10 +143,8 @@ void SnapshotInstaller::DiscardState(Phase phase, std::string_view mark) {
   ++state.epoch;
   hooks_.on_begin();
   parts_.executor->Run(Lane::kScan, [old = state.ClearKeys()]() mutable { old.reset(); }, [] {});
-  if (!mutant::Is(mutant::kSnapshotUnmarked)) {
-    state.changes.Put(kTableMeta, kMetaInstalling, SharedBytes::Copy(mark));
-    state.changes.Delete(kTableMeta, kMetaApplied);
-  }
+  state.changes.Put(kTableMeta, kMetaInstalling, SharedBytes::Copy(mark));
+  state.changes.Delete(kTableMeta, kMetaApplied);
   state.changes.Delete(kTableMeta, kMetaRetired);
   for (Table table : kReplicatedTables) state.changes.Clear(table);
   // The chunks of an earlier attempt may have outlived a restart.
@@ -400,7 +397,6 @@ void SnapshotInstaller::Write(bool is_last) {
 bool SnapshotInstaller::IsSound(uint64_t digest) const {
   const Applied& applied = install_->applied;
   if (digest == applied.digest) return true;
-  if (mutant::Is(mutant::kSnapshotUnchecked) || mutant::Is(mutant::kSnapshotTorn)) return true;
   Log(parts_.self->logger, KW_LOG_ERROR, "snapshot_digest_differs",
       {{"from", HexId(install_->from)},
        {"index", applied.index},

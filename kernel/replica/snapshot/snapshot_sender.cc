@@ -6,7 +6,6 @@
 #include <vector>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "keyway/crc32c.h"
 
 namespace keyway::core {
@@ -84,10 +83,6 @@ void SnapshotSender::OnRead(uint64_t peer, Transfer* transfer, Work* work) {
   if (transfer->next_chunk == 0) {
     transfer->applied = transfer->reader->applied();
     transfer->estimated_bytes = EstimateBytes(*transfer->reader);
-    if (mutant::Is(mutant::kSnapshotTorn)) {
-      transfer->applied.index = raft_->applied_index();
-      transfer->applied.term = *raft_->TermAt(raft_->applied_index());
-    }
   }
   for (ReadChunk& chunk : work->chunks) {
     std::string head = port_->Frame(FrameKind::kSnapshotChunk, peer);

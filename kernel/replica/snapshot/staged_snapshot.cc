@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/engine/scan.h"
 #include "kernel/replica/integrity/scrub.h"
 #include "kernel/state/tables.h"
@@ -82,7 +81,7 @@ std::string EncodeUnpackingMark(const Applied& applied, uint64_t chunk_count) {
 void PutInstalled(const Applied& applied, StoreBatch* batch) {
   PutApplied(applied, batch);
   batch->Delete(kTableMeta, kMetaInstalling);
-  if (!mutant::Is(mutant::kLogResetUnmarked)) batch->Put(kTableMeta, kMetaLogReset, SharedBytes::Copy("1"));
+  batch->Put(kTableMeta, kMetaLogReset, SharedBytes::Copy("1"));
 }
 
 StagedChunks ReadStagedChunks(const StorePlugin& store, uint64_t from) {

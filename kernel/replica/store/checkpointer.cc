@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::core {
 namespace {
@@ -33,12 +32,10 @@ Applied Checkpointer::Current() const {
   applied.term = *parts_.raft->TermAt(applied.index);
   applied.revision = state.mvcc->revision();
   applied.compact_revision = state.mvcc->compact_revision();
-  applied.compacted = parts_.compaction->IsDone() || mutant::Is(mutant::kCompactionForgotten);
+  applied.compacted = parts_.compaction->IsDone();
   applied.digest = state.digest();
   applied.members = State::DigestOfMembers(state.members);
   applied.cluster_version = state.members.version();
-  if (mutant::Is(mutant::kFeatureBeforeFinalization))
-    applied.cluster_version = parts_.self->supported_version;
   return applied;
 }
 
@@ -75,18 +72,17 @@ void Checkpointer::MaybeWrite(bool is_wanted) {
   parts_.self->background->SetCompacting(compacting_since_ns_ != 0);
   hold_.Update();
   if (is_writing_ || parts_.self->failed()) return;
-  const bool may_get_ahead = mutant::Is(mutant::kEngineAheadOfLog);
   const uint64_t durable = parts_.raft->durable_index();
   if (!sealed_.has_value()) {
     // After a snapshot the log is reset, which takes a mark off the engine. The first batch beyond the snapshot must
     // have that change in it, and does once the log has flushed anything beyond.
     const bool is_log_beyond = durable >= std::min(stored_.index + 1, parts_.raft->applied_index());
-    if (!(is_log_beyond || may_get_ahead) || !IsDue(is_wanted)) return;
+    if (!is_log_beyond || !IsDue(is_wanted)) return;
     Seal();
   }
   // Entries are committed by the others' copies, too: the engine never gets ahead of our own log. It is the batch
   // that waits, since a log that is slower than the others' is behind apply for as long as clients write.
-  if (durable >= sealed_->applied.index || may_get_ahead) Write();
+  if (durable >= sealed_->applied.index) Write();
 }
 
 // A record takes about 250 bytes of memory on its way to the engine, and two batches are under way at a time.
@@ -216,7 +212,7 @@ void Checkpointer::MaybeTruncateLog(uint64_t needed) {
                                     .snapshot_bytes = live_bytes_},
                                    stored_.index + 1);
   if (parts_.engine->is_volatile()) return;  // The next start has nothing but the log.
-  if (!mutant::Is(mutant::kLogReleasedEarly)) first_kept = std::min(first_kept, stored_.index + 1);
+  first_kept = std::min(first_kept, stored_.index + 1);
   if (needed >= kept_.given_up()) first_kept = std::min(first_kept, needed);
   const uint64_t first = parts_.raft->first_index();
   uint64_t retained = parts_.raft->needed_index();

@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 
 namespace keyway::core {
 namespace {
@@ -28,8 +27,7 @@ bool Compaction::Step() {
   const bool is_at_end = state_->mvcc->CompactStep(config_.steps.compact_keys_per_turn, &some);
   ++index_step_count_;
   AddDeletes(some);
-  const bool is_full =
-      left_ >= config_.steps.compact_deletes_max && !mutant::Is(mutant::kCompactionUnbounded);
+  const bool is_full = left_ >= config_.steps.compact_deletes_max;
   if (left_ == 0 || (!is_at_end && !is_full)) return state_->mvcc->compacting();
   is_deleting_ = true;
   ticket_ = engine_->Now();  // A read of the engine that is under way may still need what is deleted.
@@ -50,11 +48,7 @@ void Compaction::AddDeletes(std::span<const mvcc::Revision> versions) {
 void Compaction::SortNextPart() {
   auto part = std::make_shared<Versions>(std::exchange(parts_[sorted_], {}));
   executor_->Run(
-      Lane::kScan,
-      [part] {
-        std::sort(part->begin(), part->end());
-        if (mutant::Is(mutant::kDeletesOutOfOrder)) std::reverse(part->begin(), part->end());
-      },
+      Lane::kScan, [part] { std::sort(part->begin(), part->end()); },
       [this, part, epoch = state_->epoch] {
         if (epoch != state_->epoch) return FreeOnLane(std::move(*part));
         parts_[sorted_] = std::move(*part);
@@ -64,7 +58,7 @@ void Compaction::SortNextPart() {
 
 bool Compaction::HasDeletes() const {
   if (sorted_ == 0 || sorted_ < parts_.size() || newest_main_ > delete_limit_ || IsHeld()) return false;
-  return !engine_->IsReadBefore(ticket_) || mutant::Is(mutant::kCompactionUnderRead);
+  return !engine_->IsReadBefore(ticket_);
 }
 
 // A delete costs a microsecond if its pages are cached, and a disk read otherwise. New writes accumulate while a batch is
@@ -78,13 +72,12 @@ void Compaction::AdjustExtraDeletes() {
 
 // A run of neighbours frees whole pages, however long it is; those at its ends have to be written anew.
 std::vector<mvcc::Revision> Compaction::TakeOldest() {
-  const bool is_bounded = !mutant::Is(mutant::kCompactionUnbounded);
   // As many versions and pages again as the batch writes anyway, so that clients who keep the engine busy do not
   // outrun this. But they are taken in one turn and deleted in one call, and one request may write a million records.
   // Writers who stay above that bound are not held up for it: the store grows, as far as the quota lets it.
   const size_t share = std::min(extra_deletes_ + state_->changes.record_count(),
                                 kDeleteSharesMax * config_.steps.compact_deletes_per_batch);
-  const size_t count_max = is_bounded ? std::min(left_, share) : left_;
+  const size_t count_max = std::min(left_, share);
   const size_t runs_max = config_.steps.compact_runs_per_batch + state_->changes.bytes() / 4096;
   std::vector<Versions*> heap;
   for (Versions& part : parts_) {
@@ -98,7 +91,7 @@ std::vector<mvcc::Revision> Compaction::TakeOldest() {
     std::ranges::pop_heap(heap, is_later);
     Versions& oldest = *heap.back();
     if (!batch.empty() && !AreNeighbours(batch.back(), oldest.front())) runs += 1;
-    if (runs > runs_max && is_bounded) break;
+    if (runs > runs_max) break;
     batch.push_back(oldest.front());
     oldest.pop_front();
     if (oldest.empty()) {

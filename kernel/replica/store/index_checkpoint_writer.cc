@@ -9,7 +9,6 @@
 
 #include "kernel/base/check.h"
 #include "kernel/base/log.h"
-#include "kernel/base/mutant.h"
 #include "kernel/replica/snapshot/staged_snapshot.h"
 #include "keyway/crc32c.h"
 
@@ -78,8 +77,7 @@ void IndexCheckpointWriter::CheckInvariants() const {
 
 void IndexCheckpointWriter::PublishBase() {
   CheckInvariants();
-  const bool is_free = segments_.empty() || mutant::Is(mutant::kCheckpointTailCompacted);
-  compaction_->SetDeleteLimit(is_free ? INT64_MAX : segments_.front().visit.revision);
+  compaction_->SetDeleteLimit(segments_.empty() ? INT64_MAX : segments_.front().visit.revision);
   Set(self_->metrics.index_checkpoint.bytes, static_cast<int64_t>(bytes_));
   Set(self_->metrics.index_checkpoint.revision, IsComplete() ? segments_.front().visit.revision : 0);
 }

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/service/verbs.h"
 #include "kernel/state/proposal.h"
 
@@ -192,8 +191,7 @@ void ClusterUpgrade::Step() {
   is_new_cluster_ = state == KW_UPGRADE_SCHEDULED && survey.is_new_cluster;
   if (is_new_cluster_ && parts_.raft->leader() != 0)
     finalizing_until_ms_ = std::min(finalizing_until_ms_, parts_.self->now_ms() + 2 * election_ms());
-  const bool is_possible = state == KW_UPGRADE_SCHEDULED || state == KW_UPGRADE_MANUAL ||
-                           (mutant::Is(mutant::kFinalizedUnconfirmed) && survey.common > version());
+  const bool is_possible = state == KW_UPGRADE_SCHEDULED || state == KW_UPGRADE_MANUAL;
   if (!is_possible || !parts_.raft->committed_in_term()) {
     challenge_ = 0;
     return;
@@ -220,7 +218,6 @@ void ClusterUpgrade::StepAsLeader(const Survey& survey, bool is_requested) {
 }
 
 bool ClusterUpgrade::HaveAllConfirmed() const {
-  if (mutant::Is(mutant::kFinalizedUnconfirmed)) return true;
   const auto& members = parts_.state->members.members();
   return std::all_of(members.begin(), members.end(), [this](const auto& item) {
     return item.first == parts_.self->identity.member_id ||
@@ -234,7 +231,7 @@ void ClusterUpgrade::Tick() {
   const Self& self = *parts_.self;
   if (self.ticks % self.config.election_ticks != 0) return;
   if (!waiters_.empty()) parts_.peers->RequestFinalization();
-  if (self.config.policy.features.empty() || mutant::Is(mutant::kHelloOnce)) return;
+  if (self.config.policy.features.empty()) return;
   for (const auto& [id, member] : parts_.state->members.members()) {
     const auto [report, is_current] = VersionsOf(id);
     // A member that is too old answers with a hello, and is then refused.

@@ -5,7 +5,6 @@
 #include <cstddef>
 #include <string_view>
 
-#include "kernel/base/mutant.h"
 #include "kernel/replica/settings.h"
 #include "kernel/state/proposal.h"
 #include "keyway/etcd_error.h"
@@ -216,14 +215,14 @@ std::string JoinRequests::Replace(const DiscoveryRequest& request, const Member&
     requester->old_term = parts_.raft->term();
     requester->old_silent_tick = self.ticks;
   }
-  if (is_heard && !mutant::Is(mutant::kLiveMemberReplaced)) {
+  if (is_heard) {
     return described + " has the same name or peer URL and is running. Give each node its own name and URL";
   }
   // The node may be about to take an ID that no data directory has used: see Discovery::IsOfferUnused().
   const bool is_gone = old.peer_urls == request.peer_urls && parts_.incarnations->Of(old.id) != 0;
   const uint64_t elections = is_gone ? kSameUrlElections : kOtherUrlElections;
   const bool is_due = self.ticks >= requester->old_silent_tick + elections * self.config.election_ticks;
-  if (!is_due && !mutant::Is(mutant::kLiveMemberReplaced)) {
+  if (!is_due) {
     return described + " has the same name or peer URL, and will be replaced if it stays unreachable";
   }
   MemberChange change;

@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "kernel/base/mutant.h"
 #include "kernel/raft/quorum.h"
 #include "kernel/service/cluster/leader_priority.h"
 #include "keyway/etcd_error.h"
@@ -95,8 +94,7 @@ Outcome MemberChanges::CheckQuorum(const MemberChange& change, bool is_strict) c
   if (!parts_.peers->MayVote(now, then)) return Failure(KW_DETAIL_UNHEALTHY_CLUSTER);
   if (!is_strict) return {};
   // A new voter counts from now on, and has not even started. One that is alone can grow in no other way.
-  const bool is_asked =
-      change.Adds() ? now.size() > 1 && !mutant::Is(mutant::kAddedToUnhealthy) : then.size() < now.size();
+  const bool is_asked = change.Adds() ? now.size() > 1 : then.size() < now.size();
   return is_asked && active < raft::QuorumSize(then.size()) ? refusal : Outcome{};
 }
 
@@ -157,7 +155,7 @@ void MemberChanges::Step() {
       removal.answer_tick = now + kDepartureTicks;
     }
     const bool is_due = removal.answer_tick != 0 && now >= removal.answer_tick;
-    if (!is_due && !mutant::Is(mutant::kRemovedLeavesEarly)) {
+    if (!is_due) {
       removals_.push_back(std::move(removal));
     } else if (removal.answer) {
       removal.answer.Ok(std::move(removal.reply));

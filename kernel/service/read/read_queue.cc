@@ -6,8 +6,6 @@
 #include <ranges>
 #include <utility>
 
-#include "kernel/base/mutant.h"
-
 namespace keyway::core {
 namespace {
 
@@ -78,8 +76,7 @@ void ReadQueue::OnStates(const std::vector<raft::ReadState>& reads, uint64_t tic
 
 bool ReadQueue::TakeReady(const raft::Raft& raft, size_t waiters_max, std::deque<Answer>* ready) {
   const auto is_ready = [&](const auto& queue) {
-    return !queue.empty() &&
-           (raft.HasApplied(queue.front().index, queue.front().term) || mutant::Is(mutant::kReadNotWaited));
+    return !queue.empty() && raft.HasApplied(queue.front().index, queue.front().term);
   };
   while (is_ready(confirmed_)) {
     Round round = std::move(confirmed_.front());

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "kernel/auth/access.h"
-#include "kernel/base/mutant.h"
 #include "kernel/service/availability/availability.h"
 #include "kernel/service/read/read_records.h"
 
@@ -64,7 +63,7 @@ void Watches::AskIfUsersChanged() {
   if (users.revision() == users_revision_ && users.is_enabled() == users_were_enabled_) return;
   users_revision_ = users.revision();
   users_were_enabled_ = users.is_enabled();
-  if (users.is_enabled() && !mutant::Is(mutant::kWatchOutlivesRight)) hub_->BeginAsking();
+  if (users.is_enabled()) hub_->BeginAsking();
 }
 
 // ---- events ----------------------------------------------------------------------------------------------

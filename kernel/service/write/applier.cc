@@ -6,7 +6,6 @@
 
 #include "kernel/auth/coding.h"
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/service/maintenance/alarms.h"
 #include "kernel/service/write/apply_read_ahead.h"
 #include "kernel/service/commands.h"
@@ -167,7 +166,7 @@ Applier::Progress Applier::ApplyProposal() {
   if (!at_->run.has_value() && !parts_.state->users.is_changing()) {
     // What the member that took it has found may have changed since.
     Outcome outcome = CheckAlarms(parts_.state->upkeep, proposal);
-    if (outcome.ok() && parts_.state->users.is_enabled() && !mutant::Is(mutant::kAskedAtTheDoorOnly)) {
+    if (outcome.ok() && parts_.state->users.is_enabled()) {
       if (!at_->permission.has_value()) at_->permission.emplace(*parts_.state, proposal);
       const std::optional<Outcome> permission = at_->permission->Step(keys_left_);
       if (!permission.has_value()) return Progress::kMore;

@@ -5,7 +5,6 @@
 
 #include "kernel/auth/coding.h"
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/service/commands.h"
 
 namespace keyway::core {
@@ -35,7 +34,7 @@ void Forwarded::OnPropose(const FrameHeader& header, Reader* reader) {
   const bool is_member_change = reader->Byte() != 0;
   const std::string_view proposals = reader->Raw(reader->remaining());
   // Only in the term in which it was sent: the origin relies on it.
-  const bool is_late = parts_.raft->term() != term && !mutant::Is(mutant::kForwardedLate);
+  const bool is_late = parts_.raft->term() != term;
   if (!reader->ok() || parts_.raft->role() != raft::Role::kLeader || is_late) return;
   if (proposals.size() > kEntryBytesMax) return;
   if (is_member_change) return ProposeMemberChange(header, proposals);
@@ -63,7 +62,7 @@ bool Forwarded::Sift(const FrameHeader& header, std::string_view proposals, Sift
   Arena arena;
   Proposal proposal;
   ProposalReader reader(proposals);
-  const bool is_proven = parts_.peers->IsProven(header) || mutant::Is(mutant::kUnprovenHeard);
+  const bool is_proven = parts_.peers->IsProven(header);
   uint64_t id_max = 0;  // They ascend as a rule, and a frame may have tens of thousands.
   for (size_t begin = 0, end = 0; reader.Next(&arena, &proposal); begin = end) {
     end = proposals.size() - reader.remaining();
@@ -72,7 +71,7 @@ bool Forwarded::Sift(const FrameHeader& header, std::string_view proposals, Sift
     // Until it says hello. Its ids take the room of the true member's.
     if (!is_proven && (begin != 0 || known.run_count() >= kUnprovenRunsMax || !IsNewKey(proposal)))
       return false;
-    if (known.Knows(id) && !mutant::Is(mutant::kGivenUpTaken)) return false;
+    if (known.Knows(id)) return false;
     const bool is_twice = id != 0 && id <= id_max && std::ranges::find(out->ids, id) != out->ids.end();
     id_max = std::max(id_max, id);
     Outcome outcome = is_twice ? Outcome{} : Check(header, proposal, end - begin);
@@ -110,7 +109,6 @@ bool Forwarded::IsNewKey(const Proposal& proposal) const {
 
 // An entry that cannot be applied would end every member, at each start again.
 Outcome Forwarded::Check(const FrameHeader& header, const Proposal& proposal, size_t bytes) const {
-  if (mutant::Is(mutant::kForwardUnchecked)) return {};
   // A rule has size limits of its own, so that a small request limit cannot block its own reset.
   const Outcome size = proposal.kind == ProposalKind::kRuleChange ? Outcome{} : parts_.admission->CheckSize(bytes);
   // The sender may have applied the finalization before this leader has. LEADER_CHANGED makes it retry.
@@ -169,8 +167,8 @@ void Forwarded::ProposeMemberChange(const FrameHeader& header, std::string_view 
     return parts_.peers->Ignore(header, "the forwarded proposal " + reader.error());
   }
   if (proposal.source.origin != header.from || known.IsFull()) return;
-  if (!parts_.peers->IsProven(header) && !mutant::Is(mutant::kUnprovenHeard)) return;  // Until it says hello.
-  if (known.Knows(proposal.source.id) && !mutant::Is(mutant::kGivenUpTaken)) return;
+  if (!parts_.peers->IsProven(header)) return;  // Until it says hello.
+  if (known.Knows(proposal.source.id)) return;
   const Outcome outcome = parts_.changes->Propose(bytes);
   if (outcome == kNeverSent)
     return parts_.peers->Ignore(header, "the peer forwarded a kind of proposal that members never forward");

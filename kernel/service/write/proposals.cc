@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
-#include "kernel/base/mutant.h"
 #include "kernel/service/prefetch.h"
 #include "kernel/service/write/forwarded.h"
 
@@ -18,8 +17,7 @@ constexpr size_t kFewRecordsMax = 2;  // A value is compared, and read if it is 
 
 }  // namespace
 
-Proposals::Proposals(const Parts& parts)
-    : parts_(parts), pending_(mutant::Is(mutant::kIdsOfAnotherLife) ? 1 : parts.self->random() | 1) {}
+Proposals::Proposals(const Parts& parts) : parts_(parts), pending_(parts.self->random() | 1) {}
 
 // ---- on their way ----------------------------------------------------------------------------------------
 
@@ -112,10 +110,7 @@ Answer Proposals::Take(const ProposalSource& source) {
 // Appends it to `out`, and returns its bytes. One that is too large is refused instead: 0.
 size_t Proposals::Encode(uint64_t id, const Pending& pending, std::string* out) {
   const kw_request& request = pending.answer.request();
-  ProposalSource source = {parts_.self->identity.member_id, id, request.caller};
-  if (mutant::Is(mutant::kForwardedAsNobody) && parts_.raft->role() != raft::Role::kLeader) {
-    source.caller = {.kind = KW_CALLER_ANONYMOUS};
-  }
+  const ProposalSource source = {parts_.self->identity.member_id, id, request.caller};
   const size_t start = out->size();
   const Verb& verb = *VerbOf(request);
   verb.encode(source, request, pending.chosen, out);
@@ -254,7 +249,7 @@ void Proposals::OnEntryTerm(uint64_t term) {
 
 void Proposals::OnInstalled() {
   pending_.ForEach([&](uint64_t id, Pending* pending) {
-    if (pending->term == 0 || mutant::Is(mutant::kRetriedAfterSnapshot)) return;
+    if (pending->term == 0) return;
     pending->term = kNeverAgain;
     again_.push_back(id);
   });

@@ -1,26 +1,37 @@
 # SPDX-License-Identifier: Apache-2.0
-# keyway-sim with the bank of historic bugs built in. The kernel and the log are compiled a second time, with
-# KEYWAY_MUTANTS; the simulator is the same. Only for tests, never installed.
-if(KEYWAY_INSTRUMENTED)
+# keyway-sim with the mutants built in. The kernel and the log are compiled a second time, from a scratch copy that has
+# the patches applied. The simulator and all headers are the same. These programs are never installed.
+find_package(Python3 COMPONENTS Interpreter)
+if(KEYWAY_INSTRUMENTED OR NOT Python3_FOUND)
   return()
 endif()
 
-set(sources)
+set(originals)
 foreach(target keyway_base keyway_raft keyway_mvcc keyway_watch keyway_lease keyway_member keyway_auth keyway_state keyway_engine
     keyway_replica keyway_service keyway_core keyway_policy log-segmented_objects)
   get_target_property(files ${target} SOURCES)
   get_target_property(folder ${target} SOURCE_DIR)
+  file(RELATIVE_PATH folder ${CMAKE_SOURCE_DIR} ${folder})
   list(TRANSFORM files PREPEND ${folder}/)
-  list(APPEND sources ${files})
-endforeach()
-# The plugin and the kernel have names in common that no other program sees together.
-foreach(source ${sources})
-  if(source MATCHES plugins/)
-    set_source_files_properties(${source} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-  endif()
+  list(APPEND originals ${files})
 endforeach()
 
+# This step runs in every build of the mutants, but writes only the copies that have changed.
+set(scratch ${CMAKE_CURRENT_BINARY_DIR}/patched)
+list(TRANSFORM originals PREPEND ${scratch}/ OUTPUT_VARIABLE sources)
+add_custom_target(keyway_mutants_sources BYPRODUCTS ${sources} COMMENT "Applying the mutants' patches" VERBATIM
+  COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/apply_patches.py ${scratch} ${originals})
+
+# The plugin and the kernel have names in common that no other program sees together. The plugin also includes its
+# headers without their folder.
+list(FILTER originals INCLUDE REGEX "^plugins/")
+list(TRANSFORM originals PREPEND ${scratch}/ OUTPUT_VARIABLE plugin_sources)
+set_source_files_properties(${plugin_sources} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON
+  INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/plugins/log-segmented)
+
 add_library(keyway_mutants OBJECT ${sources})
+add_dependencies(keyway_mutants keyway_mutants_sources)
+target_compile_options(keyway_mutants PRIVATE "SHELL:-include tests/mutants/kernel/mutant.h")
 target_compile_definitions(keyway_mutants PUBLIC KEYWAY_MUTANTS PRIVATE KW_STATIC_PLUGINS)
 target_link_libraries(keyway_mutants PRIVATE keyway_sim)
 set_target_properties(keyway_mutants PROPERTIES UNITY_BUILD_BATCH_SIZE 10)  # Its batches span several libraries.
@@ -48,14 +59,12 @@ set_tests_properties(mutants_defects PROPERTIES LABELS "sim;release" TIMEOUT 120
 set_target_properties(keyway-sim-mutants mutants_defects_test
   PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 
-find_package(Python3 COMPONENTS Interpreter)
-if(Python3_FOUND)
-  add_test(NAME mutants_table COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/table_test.py)
-  add_test(NAME mutants_quick CONFIGURATIONS Slow
-    COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py --quick --binary $<TARGET_FILE:keyway-sim-mutants>)
-  set_tests_properties(mutants_quick PROPERTIES LABELS "sim;release" TIMEOUT 600)
-  add_test(NAME mutants_are_not_shipped CONFIGURATIONS Slow
-    COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/shipped_test.py $<TARGET_FILE:keyway-sim-mutants>
-      ${CMAKE_RUNTIME_OUTPUT_DIRECTORY} ${KEYWAY_PLUGIN_DIR})
-  set_tests_properties(mutants_are_not_shipped PROPERTIES LABELS release)
-endif()
+add_test(NAME mutants_table COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/table_test.py)
+add_test(NAME mutants_patches COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/apply_patches_test.py)
+add_test(NAME mutants_quick CONFIGURATIONS Slow
+  COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py --quick --binary $<TARGET_FILE:keyway-sim-mutants>)
+# While no mutant is active, the patched copy must behave like the product.
+add_test(NAME mutants_off_equals_product CONFIGURATIONS Slow COMMAND bash -c
+  "run() { \"$1\" --seeds 1..20 --verbose | grep -o '^seed.* hash [0-9a-f]*'; }; a=$(run \"$1\"); b=$(run \"$2\"); test -n \"$a\" -a \"$a\" = \"$b\""
+  bash $<TARGET_FILE:keyway-sim> $<TARGET_FILE:keyway-sim-mutants>)
+set_tests_properties(mutants_quick mutants_off_equals_product PROPERTIES LABELS "sim;release" TIMEOUT 600)

@@ -10,7 +10,7 @@
 #include <cstdlib>
 #include <string_view>
 
-#include "kernel/base/mutant.h"
+#include "tests/mutants/kernel/mutant.h"
 
 namespace keyway {
 namespace {

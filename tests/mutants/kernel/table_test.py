@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Checks that mutants.md agrees with the seeded bugs in the source, without building them."""
+"""Checks that mutant.h, the patches, the product and mutants.md agree, without building anything."""
 
 import re
 import unittest
 from collections.abc import Iterable
 from pathlib import Path
 
+import apply_patches
+
 FOLDER = Path(__file__).resolve().parent
 ROOT = FOLDER.parents[2]
 ADVICE = "run `make mutants` and commit mutants.md"
+GUIDE = "See tests/mutants/kernel/README.md."
 
 
 def read_code(paths: Iterable[Path]) -> str:
@@ -16,8 +19,8 @@ def read_code(paths: Iterable[Path]) -> str:
     return re.sub(r"^ *//.*|\\\n", "", "\n".join(path.read_text() for path in paths), flags=re.M)
 
 
-HEADERS = read_code([ROOT / "kernel/base/mutant.h", ROOT / "plugins/log-segmented/mutant.h"])
-DECLARED = re.findall(r'X\((k\w+),\s*"([\w-]+)",((?:\s*"[^"]*")+)\)', HEADERS)
+HEADER = read_code([FOLDER / "mutant.h"])
+DECLARED = re.findall(r'X\((k\w+),\s*"([\w-]+)",((?:\s*"[^"]*")+)\)', HEADER)
 NAMES = {constant: name for constant, name, _ in DECLARED}
 ROWS = re.findall(r"^\| `([\w-]+)` \| (.*?) \| (.*?) \| (\S+) \|", (FOLDER / "mutants.md").read_text(), re.M)
 DEFECTS = re.findall(r'\{mutant::(k\w+),\s*"([\w.]+)"\}', read_code([FOLDER / "defects.cc"]))
@@ -29,16 +32,20 @@ class Table(unittest.TestCase):
         self.assertGreater(len(declared), 100)
         self.assertCountEqual([row[:2] for row in ROWS], declared, ADVICE)
 
-    def test_each_mutant_has_a_switch_in_the_product(self) -> None:
-        code = read_code(
-            path
-            for folder in ("kernel", "host/policy", "plugins/log-segmented")
+    def test_the_patches_apply_and_have_a_switch_for_each_mutant(self) -> None:
+        code = re.sub(r"//.*", "", "".join(apply_patches.patch_product().values()))
+        switches = set(re.findall(r"mutant::(k\w+)", code))
+        self.assertEqual(switches, set(NAMES), f"mutant.h and patches/ must name the same mutants. {GUIDE}")
+
+    def test_the_product_has_no_switch(self) -> None:
+        with_switch = [
+            str(path.relative_to(ROOT))
+            for folder in ("kernel", "host", "lib", "plugins", "tools")
             for path in (ROOT / folder).rglob("*")
-            if path.suffix in (".cc", ".h")
-            and not path.stem.endswith("_test")
-            and path.parent.name != "testing"
-        )
-        self.assertEqual(set(re.findall(r"mutant::(k\w+)", code)), set(NAMES))
+            if path.suffix in (".cc", ".h", ".hpp")
+            and re.search(r"mutant::|mutant\.h|KEYWAY_MUTANTS", path.read_text())
+        ]
+        self.assertEqual(with_switch, [], f"move these files' switches into a patch. {GUIDE}")
 
     def test_each_mutant_was_caught_by_a_seed_or_by_its_test(self) -> None:
         without_seed = [(name, finder) for name, _, finder, seed in ROWS if not seed.isdigit()]

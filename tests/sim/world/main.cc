@@ -22,8 +22,7 @@
 #include <ctime>
 #include <string>
 
-#include "kernel/base/mutant.h"
-#include "plugins/log-segmented/mutant.h"
+#include "tests/mutants/kernel/mutant.h"
 #include "tests/sim/world/run_seed.h"
 
 namespace keyway::sim {
@@ -66,18 +65,12 @@ bool ChooseMutant(const std::string& name) {
   for (const mutant::Entry& entry : mutant::kAll) {
     if (entry.name == name) mutant::active = entry.id;
   }
-  for (const log_segmented::mutant::Entry& entry : log_segmented::mutant::kAll) {
-    if (entry.name == name) log_segmented::mutant::active = entry.id;
-  }
-  return mutant::active != mutant::kNone || log_segmented::mutant::active != log_segmented::mutant::kNone;
+  return mutant::active != mutant::kNone;
 }
 
 int ListMutants() {
-  const auto list = [](const auto& all) {
-    for (const auto& entry : all) std::printf("%s\t%s\n", entry.name.data(), entry.what.data());
-  };
-  list(mutant::kAll);
-  list(log_segmented::mutant::kAll);
+  for (const mutant::Entry& entry : mutant::kAll)
+    std::printf("%s\t%s\n", entry.name.data(), entry.what.data());
   return 0;
 }
 #else

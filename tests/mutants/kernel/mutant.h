@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The bank of historic bugs: each mutant puts one defect back, so that the simulator can show that it finds
-// it. Only tests/mutants/kernel compiles with KEYWAY_MUTANTS; else Is() is false at compile time and nothing
-// of it is left.
+// The list of mutants. Each one seeds a bug, so that the simulator can show that it finds the bug. The patches in
+// patches/ add the switches to a scratch copy of the product, which is compiled with this header:
 //
 //   if (!mutant::Is(mutant::kAckBeforeSync)) WaitForTheDisk();
 //
-// The names are those of `keyway-sim-mutants --mutant`; D1, R8, ... stand for the kind of defect: D durability,
-// R Raft and reads, W watches, L leases, T round trips, U users, V versions. `#1234` is an issue of etcd.
+// The names are those of `keyway-sim-mutants --mutant`. The letter in D1, R8 and so on gives the kind of bug:
+// D durability, R Raft and reads, W watches, L leases, T round trips, U users, V versions, F failover.
+// `#1234` is an issue of etcd.
 #pragma once
 
 #include <string_view>
@@ -179,7 +179,14 @@ namespace keyway::mutant {
     "T8: the leader drops the digest of a follower that is ahead of it")                                     \
   X(kAskedAtTheDoorOnly, "asked-at-the-door-only",                                                           \
     "U1: what a user may is not looked at when a command is applied")                                        \
-  X(kWatchOutlivesRight, "watch-outlives-right", "U1: a watch goes on after the right to it was revoked")
+  X(kWatchOutlivesRight, "watch-outlives-right", "U1: a watch goes on after the right to it was revoked")    \
+  X(kNameUnsynced, "name-unsynced", "D6 #6368: the name of a new segment is not made durable")               \
+  X(kTornTailRefused, "torn-tail-refused", "D7 #15069: a log that ends in a torn write does not open")       \
+  X(kDataUnchecked, "data-unchecked", "D7 #11924: the data of an entry is not checked")                      \
+  X(kDamageIsTail, "damage-is-tail", "D8: damage in the middle counts as a torn tail")                       \
+  X(kSyncRetried, "sync-retried", "D9: an fdatasync that failed is tried again, and believed")               \
+  X(kTailBelieved, "tail-believed", "D9: recovery believes what only the page cache has")                    \
+  X(kVoteAloneLost, "vote-alone-lost", "D15: a vote without entries is not written")
 
 enum Id {
   kNone,
@@ -188,9 +195,6 @@ enum Id {
 #undef KW_MUTANT_ID
 };
 
-#ifdef KEYWAY_MUTANTS
-// What no shipped file may contain; a test looks for it.
-[[gnu::used]] inline constexpr char kMark[] = "keyway: mutants are built in";
 inline Id active = kNone;
 inline bool Is(Id id) { return __builtin_expect(active == id, 0); }
 
@@ -203,8 +207,5 @@ inline constexpr Entry kAll[] = {
     KW_MUTANTS(KW_MUTANT_ENTRY)
 #undef KW_MUTANT_ENTRY
 };
-#else
-constexpr bool Is(Id) { return false; }
-#endif
 
 }  // namespace keyway::mutant
