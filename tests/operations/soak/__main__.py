@@ -16,6 +16,7 @@ from operations.soak.deployment import SoakDeployment
 
 REST_S = 20  # The time between a step and the measurement.
 REPORT_INTERVAL_S = 900
+SECONDS_MIN = 1200  # A step and its rest take about 30 s, and a verdict needs growth.SAMPLES_MIN steps.
 WARM_UP_S = 3600  # Before this time, only the end of the run judges the growth.
 
 
@@ -44,6 +45,7 @@ def check_growth(series: dict[str, growth.Series]) -> None:
 
 
 def soak(deployment: SoakDeployment, series: dict[str, growth.Series], seed: int, seconds: int) -> None:
+    """Runs for `seconds`, or longer if the steps were too slow to yield enough samples for a verdict."""
     choices = random.Random(seed)
     deployment.start()
     started = reported = time.monotonic()
@@ -60,7 +62,7 @@ def soak(deployment: SoakDeployment, series: dict[str, growth.Series], seed: int
         now = time.monotonic()
         if now - started >= min(seconds, WARM_UP_S):
             check_growth(series)
-        if now - started >= seconds:
+        if now - started >= seconds and all(each.is_long_enough() for each in series.values()):
             return
         if now - reported >= REPORT_INTERVAL_S:
             reported = now
@@ -78,6 +80,11 @@ def main() -> None:
     options = parser.parse_args()
     if options.load <= 0:
         parser.error("--load must be above 0")
+    if options.seconds < SECONDS_MIN:
+        parser.error(
+            f"a run of {options.seconds} s is too short to judge whether a resource grows. "
+            f"Set SECONDS or --seconds to at least {SECONDS_MIN}."
+        )
     note(f"soak test on {options.storage} for {options.seconds} s, load {options.load}, seed {options.seed}")
     series: dict[str, growth.Series] = {}
     with contextlib.closing(SoakDeployment(options.seed, note, options.storage, options.load)) as deployment:
@@ -92,8 +99,8 @@ def main() -> None:
             raise
         finally:
             report(deployment, series)
-    is_judged = all(each.is_long_enough() for each in series.values())
-    note("passed" if is_judged else "the data is consistent, but the run was too short to judge the growth")
+    note("passed")
 
 
-main()
+if __name__ == "__main__":
+    main()

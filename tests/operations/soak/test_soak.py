@@ -1,15 +1,36 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The soak test's harness stays bounded. `make soak` runs the test itself."""
+"""The soak test's harness stays bounded, and never passes without a verdict. `make soak` runs the test itself."""
 
 import contextlib
+import itertools
 import random
+import subprocess
+import sys
+from unittest import mock
 
 import pytest
 
+from harness import paths
 from operations import checks
 from operations.model import Violation
+from operations.soak import __main__ as program
 from operations.soak import deployment as soak_deployment
 from operations.soak import resources, steps
+
+
+def test_a_run_that_is_too_short_to_judge_is_refused():
+    command = [sys.executable, "-m", "operations.soak", f"--seconds={program.SECONDS_MIN - 1}"]
+    done = subprocess.run(command, cwd=paths.ROOT / "tests", capture_output=True, text=True, timeout=120)
+    assert (done.returncode, done.stdout) == (2, "")
+    assert "too short to judge" in done.stderr
+
+
+def test_a_run_with_too_few_samples_continues_until_it_can_find_a_leak(monkeypatch):
+    usage = itertools.count()
+    monkeypatch.setattr(program, "steps", mock.Mock(STEPS=[lambda *_: None]))
+    monkeypatch.setattr(resources, "measure", lambda _: [("memory", next(usage), 1)])
+    with pytest.raises(Violation, match="keep growing"):
+        program.soak(mock.Mock(), {}, seed=1, seconds=0)
 
 
 @pytest.mark.slow
