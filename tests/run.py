@@ -4,6 +4,7 @@
     tests/run.py [--tier quick|slow|ci|all] [--no-unit] [suites or options of pytest] [--also VARIANT]
     tests/run.py --variants [NAME ...]     the kill, lifecycle, durability, digest and client suites on every
                                            other combination of engine, transport and TLS
+    tests/run.py --list [--no-unit] [suites or options of pytest]     prints each test's tier and the reason
     tests/run.py --stress ROUNDS ...       repeats the run beside CPU and disk load, and prints the failure rates
 
 If the environment variable CI is set, a skip that runner/report.py does not expect is a failure.
@@ -85,8 +86,7 @@ def run_ctest(tier, report):
     if tier == "ci":
         command += ["--label-exclude", "release"]
     if tier in ("slow", "ci"):
-        listed = subprocess.check_output(["ctest", "--test-dir", str(paths.BUILD), "--show-only"], text=True)
-        quick = [line.split()[-1] for line in listed.splitlines() if line.lstrip().startswith("Test ")]
+        quick = [name for name, (its_tier, _) in tiers.list_ctest_tiers().items() if its_tier == "quick"]
         command += ["--exclude-regex", f"^({'|'.join(quick)})$"]
     if paths.SANITIZED == "tsan":
         command += ["--label-exclude", "sim"]  # One thread.
@@ -152,6 +152,13 @@ def run_round(options, arguments, variants):
     return report
 
 
+def list_tiers(options, arguments):
+    if not options.no_unit:
+        for name, claim in tiers.list_ctest_tiers().items():
+            print(tiers.format_tier(name, *claim), flush=True)
+    return subprocess.call([sys.executable, "-m", "pytest", "-qq", "--list", *arguments], cwd=paths.ROOT / "tests")
+
+
 def main():
     parser = argparse.ArgumentParser(usage=__doc__, allow_abbrev=False)
     parser.add_argument("--tier", choices=MARKERS, default="all")
@@ -160,7 +167,10 @@ def main():
     parser.add_argument("--variants", nargs="*", choices=variants)
     parser.add_argument("--also", choices=variants)
     parser.add_argument("--stress", type=int, metavar="ROUNDS")
+    parser.add_argument("--list", action="store_true")
     options, arguments = parser.parse_known_args()
+    if options.list:
+        return list_tiers(options, arguments)
     if options.stress is None:
         reports = [run_round(options, arguments, variants)]
     elif options.stress < 1:

@@ -51,8 +51,9 @@ def replay(make_cluster, tmp_path):
         for step, output in zip(steps, done.stdout.split(f"{SEPARATOR}\n")[1:], strict=True):
             if step.output is not None:
                 lines = output.splitlines()
-                if meter.has_seen_stall():  # `doctor` notes it.
-                    lines = [line for line in lines if not re.match("Note: .* of the last 5 minutes", line)]
+                notes = [line for line in lines if re.match("Note: .* of the last 5 minutes", line)]
+                if notes and meter.excuses("a note of doctor"):
+                    lines = [line for line in lines if line not in notes]
                 assert lines == step.output, step.command
         return done.stdout
 

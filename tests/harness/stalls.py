@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures stalls of the test's processes in /proc, independently of what those processes report."""
 
+import collections
 import contextlib
 import glob
 import os
@@ -12,6 +13,10 @@ from typing import Any
 SAMPLE_INTERVAL_S = 0.05
 # A leader that is silent for 250 ms is replaced. Its silence can begin 100 ms before its stall.
 STALL_S = 0.15
+# `make bench-checks` runs on an idle machine. It checks durations, and a stall excuses nothing.
+IS_TIMED = bool(os.environ.get("KEYWAY_TIMED"))
+# The checks that a stall has excused in the current test. runner/stopwatch.py moves them into the test's report.
+EXCUSES: collections.Counter[str] = collections.Counter()
 
 
 def list_active_threads(pid: int) -> list[tuple[str, str]]:
@@ -51,9 +56,18 @@ class StallMeter:
         """Returns whether a thread has had work for about STALL_S without running, after the monotonic time `since`."""
         return self._stalled_at > since
 
+    def excuses(self, symptom: str, since: float = 0.0) -> bool:
+        """Returns whether a stall after `since` excuses a check that has failed, and counts the excuse."""
+        if IS_TIMED or not self.has_seen_stall(since):
+            return False
+        EXCUSES[symptom] += 1
+        return True
+
     def _sample(self) -> None:
         first_seen: dict[tuple[str, str], float] = {}
-        while not self._is_closed.wait(SAMPLE_INTERVAL_S):
+        is_last = False
+        while not is_last:  # The last sample sees a stall of this process that lasted until the block ended.
+            is_last = self._is_closed.wait(SAMPLE_INTERVAL_S)
             waiting = [thread for pid in self._cluster.pids for thread in list_active_threads(pid)]
             now = time.monotonic()
             first_seen = {thread: first_seen.get(thread, now) for thread in waiting}

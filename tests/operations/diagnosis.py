@@ -92,8 +92,11 @@ def check_doctor(deployment: Any, down: Collection[Any] = (), faults: Collection
         diagnosis.findings = [
             each for each in diagnosis.findings if not is_about_earlier_steps(deployment, each)
         ]
-        ignored = MACHINE_FINDINGS if meter.has_seen_stall() else MACHINE_FINDINGS - UNSTEADY_FINDINGS
-        found = diagnosis.list_causes(ignored)
+        found = {
+            (name, subject)
+            for name, subject in diagnosis.list_causes(MACHINE_FINDINGS - UNSTEADY_FINDINGS)
+            if not (name in UNSTEADY_FINDINGS and meter.excuses(name))
+        }
         expected = predict_causes(deployment, down) | set(faults)
         if found != expected:  # The wait reports its last error.
             raise ValueError(

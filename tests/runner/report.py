@@ -25,6 +25,8 @@ HINTS = {
     r"left out": "Install the library, then run the tests again.",
     r"in memory|page cache": "Set TMPDIR to a directory on a disk.",
 }
+# A test case has this property once for each failed check that a measured stall has excused.
+EXCUSE_PROPERTY = "excused_by_stall"
 
 
 @dataclasses.dataclass
@@ -33,6 +35,7 @@ class Report:
     failed: list[str] = dataclasses.field(default_factory=list)
     skipped: dict[str, list[str]] = dataclasses.field(default_factory=dict)  # The tests, by reason.
     durations: list[tuple[float, str]] = dataclasses.field(default_factory=list)  # Seconds and test.
+    excuses: list[str] = dataclasses.field(default_factory=list)  # The test and its symptom.
 
     def add(self, file: pathlib.Path, only_skips: bool = False) -> None:
         for case in ElementTree.parse(file).getroot().iter("testcase"):
@@ -41,6 +44,8 @@ class Report:
                 continue  # This is the main function of a test's child process.
             if not only_skips:
                 self.durations.append((float(case.get("time") or 0), name))
+            for excuse in case.iterfind(f"properties/property[@name='{EXCUSE_PROPERTY}']"):
+                self.excuses.append(f"{name}: {excuse.get('value')}")
             skip = case.find("skipped")
             if skip is not None or case.get("status") in ("notrun", "disabled"):
                 message = skip.get("message", "") if skip is not None else ""
@@ -74,7 +79,8 @@ class Report:
         return "\n".join(["The slowest cases:", *(f"{seconds:6.1f} s  {name}" for seconds, name in slowest)])
 
     def summarize(self) -> str:
-        lines = []
+        lines = [f"Checks that a measured stall excused: {len(self.excuses)}"]
+        lines += [f"{count:4}  {text}" for text, count in collections.Counter(self.excuses).most_common()]
         advice = EXPECTED_SKIPS | HINTS
         for reason, names in self.skipped.items():
             hint = next((text for pattern, text in advice.items() if re.search(pattern, reason)), "")

@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A pytest plugin for tests that check both behavior and speed. Only `make bench-checks` checks the speed."""
+"""A pytest plugin for tests that check both behavior and speed. Only `make bench-checks` checks the speed.
+
+The plugin also records the checks that a measured stall has excused, which runner/report.py lists.
+"""
 
 import dataclasses
-import os
+from collections.abc import Iterator
 
 import pytest
 
-IS_TIMED = bool(os.environ.get("KEYWAY_TIMED"))
+from harness.stalls import EXCUSES, IS_TIMED
+from runner.report import EXCUSE_PROPERTY
 
 
 @dataclasses.dataclass(frozen=True)
@@ -25,6 +29,8 @@ def stopwatch() -> Stopwatch:
     return Stopwatch(IS_TIMED)
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    if IS_TIMED and "stopwatch" in getattr(item, "fixturenames", ()):
-        item.add_marker("timed")
+@pytest.fixture(autouse=True)
+def record_excuses(request: pytest.FixtureRequest) -> Iterator[None]:
+    yield
+    request.node.user_properties += [(EXCUSE_PROPERTY, symptom) for symptom in EXCUSES.elements()]
+    EXCUSES.clear()

@@ -54,8 +54,8 @@ def test_every_long_file_exists():
 
 
 def test_every_pattern_of_the_tiers_names_an_existing_test():
-    for marker, pattern in tiers.read_markers():
-        assert marker in ("quick", "slow", "release", "timed")
+    for _, tier, pattern in tiers.read_patterns():
+        assert tier in tiers.TIERS
         file, _, test = pattern.partition("::")
         sources = [source.read_text() for source in tiers.find_files(file)]
         name = test.split("[")[0].split("*")[0]

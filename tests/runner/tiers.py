@@ -3,14 +3,20 @@
 
 import collections
 import functools
+import json
 import os
 import pathlib
 import re
+import subprocess
 
 import pytest
 
 from harness import paths
+from harness.stalls import IS_TIMED
 
+# If several sources name a tier for a test, the first of these wins.
+TIERS = ("timed", "release", "slow", "quick")
+TIER = pytest.StashKey[tuple[str, str]]()
 # A test that uses one of these fixtures builds another project's program, builds packages, or needs root.
 SLOW_FIXTURES = {"need", "packages", "make_root"}
 # These run make or ninja in the build directory, or write into the source tree.
@@ -55,11 +61,15 @@ def find_files(pattern: str) -> list[pathlib.Path]:
     return sorted(file for file in (paths.ROOT / "tests" / suite).rglob(name) if file.suffix == ".py")
 
 
-def read_markers() -> list[tuple[str, str]]:
-    """Returns the lines of tiers.txt as pairs of a marker and a pattern."""
-    lines = pathlib.Path(__file__).with_name("tiers.txt").read_text().splitlines()
-    rows = (line.split(maxsplit=1) for line in lines if line and not line.startswith("#"))
-    return [(marker, pattern) for marker, pattern in rows]
+@functools.cache
+def read_patterns() -> list[tuple[int, str, str]]:
+    """Returns the line number, the tier and the pattern of each line of tiers.txt."""
+    patterns = []
+    for number, line in enumerate(pathlib.Path(__file__).with_name("tiers.txt").read_text().splitlines(), 1):
+        if line and not line.startswith("#"):
+            tier, pattern = line.split(maxsplit=1)
+            patterns.append((number, tier, pattern))
+    return patterns
 
 
 @functools.cache
@@ -72,11 +82,65 @@ def is_match(test_id: str, pattern: str) -> bool:
     return compile_pattern(pattern).fullmatch(test_id) is not None
 
 
+def assign_tier(item: pytest.Item) -> tuple[str, str]:
+    """Returns the tier of a Python test and the reason. The test must have only its own markers so far."""
+    test_id, fixtures = drop_subfolders(item.nodeid), set(getattr(item, "fixturenames", ()))
+    claims = [(tier, f"marker {tier}") for tier in TIERS if item.get_closest_marker(tier)]
+    # The last matching line counts, so that `quick` can take one test out of a slow file.
+    claims += [
+        (tier, f"line {number} of tiers.txt")
+        for number, tier, pattern in read_patterns()
+        if is_match(test_id, pattern)
+    ][-1:]
+    claims += [("slow", f"fixture {name}") for name in sorted(fixtures & SLOW_FIXTURES)]
+    tier, reason = min(claims, key=lambda claim: TIERS.index(claim[0]), default=("quick", "default"))
+    if "stopwatch" in fixtures and tier != "timed":
+        if IS_TIMED:
+            return "timed", "fixture stopwatch"
+        reason += "; also timed, by fixture stopwatch"
+    return tier, reason
+
+
+def list_ctest_tiers() -> dict[str, tuple[str, str]]:
+    """Returns the tier of each of ctest's tests and the reason. A configuration includes the tests that name none."""
+    tiers: dict[str, tuple[str, str]] = {}
+    for tier, configuration in (("quick", ""), ("slow", "Slow"), ("timed", "Timed")):
+        command = ["ctest", "--test-dir", str(paths.BUILD), "--show-only=json-v1"]
+        command += ["--build-config", configuration] if configuration else []
+        for test in json.loads(subprocess.check_output(command))["tests"]:
+            properties = {each["name"]: each["value"] for each in test.get("properties", [])}
+            if tier == "slow" and "release" in properties.get("LABELS", []):
+                claim = "release", "ctest label release"
+            else:
+                claim = tier, f"ctest configuration {configuration}" if configuration else "default"
+            tiers.setdefault(test["name"], claim)
+    return tiers
+
+
+def format_tier(test: str, tier: str, reason: str) -> str:
+    return f"{tier:8}{test}  ({reason})"
+
+
 def put_long_files_first(items: list[pytest.Item]) -> None:
     """The files that LONG_FILES does not name follow by their number of tests."""
     counts = collections.Counter(item.path for item in items)
     ranks = {stem: rank for rank, stem in enumerate(LONG_FILES)}
     items.sort(key=lambda item: (ranks.get(item.path.stem, len(ranks)), -counts[item.path], item.path))
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--list", action="store_true", help="run nothing, and print each test's tier and the reason"
+    )
+
+
+def pytest_report_collectionfinish(config: pytest.Config, items: list[pytest.Item]) -> list[str]:
+    return [format_tier(item.nodeid, *item.stash[TIER]) for item in items if config.getoption("list")]
+
+
+def pytest_runtestloop(session: pytest.Session) -> bool | None:
+    """Runs no test if the option --list is set."""
+    return session.config.getoption("list") or None
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -85,16 +149,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         items.reverse()
     if paths.WORKER_COUNT > 1:
         put_long_files_first(items)
-    markers = read_markers()
     left_out = paths.read_left_out()
     for item in items:
         test_id = drop_subfolders(item.nodeid)
         fixtures = set(getattr(item, "fixturenames", ()))
-        # The last matching line counts, so that `quick` can take one test out of a slow file.
-        tiers = [marker for marker, pattern in markers if is_match(test_id, pattern)]
-        if tiers and tiers[-1] != "quick":
-            item.add_marker(tiers[-1])
-        if fixtures & SLOW_FIXTURES or item.get_closest_marker("release"):
+        tier, _ = item.stash[TIER] = assign_tier(item)
+        if tier != "quick":
+            item.add_marker(tier)
+        if tier == "release":
             item.add_marker("slow")
         if "packages" in fixtures or test_id.startswith(BUILD_USERS):
             item.add_marker(pytest.mark.xdist_group("build"))

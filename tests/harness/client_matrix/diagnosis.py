@@ -23,8 +23,8 @@ def diagnose_as_root(cluster: MatrixCluster) -> Diagnosis:
 
 def check_no_finding(cluster: MatrixCluster, meter: StallMeter) -> None:
     """The first diagnosis counts. Only a measured stall excuses a finding."""
-    diagnosis = diagnose_as_root(cluster)
-    assert not diagnosis.list_causes(SETUP_FINDINGS | (STALL_FINDINGS if meter.has_seen_stall() else set()))
+    causes = diagnose_as_root(cluster).list_causes(SETUP_FINDINGS)
+    assert all(name in STALL_FINDINGS and meter.excuses(name) for name, _ in causes), causes
 
 
 def check_member_is_named(cluster: MatrixCluster, event: str) -> None:

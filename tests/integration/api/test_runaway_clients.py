@@ -15,6 +15,7 @@ from harness.cluster import wait_until
 from harness.console_api import add_reader, log_in, require_login, send
 from harness.ctl import ctl_at as ctl
 from harness.ctl import make_ctl_command, run_ctl
+from harness.stalls import StallMeter
 
 ROOT = "--user=root:root"
 ALICE = "--user=alice:alice"
@@ -124,20 +125,22 @@ def test_a_block_refuses_everything_but_cannot_lock_out_an_administrator(start: 
     wait_until("requests pass again", lambda: node.client.get(b"/app/key"))
 
 
-def test_a_limit_counts_kept_values_and_polling_and_is_named_in_a_timeout(
-    start: Start, stopwatch: Any
-) -> None:
-    node = start(1).one
+@pytest.mark.usefixtures("stopwatch")
+def test_a_limit_counts_kept_values_and_polling_and_is_named_in_a_timeout(start: Start) -> None:
+    cluster = start(1)
+    node = cluster.one
     node.client.put(b"/slow/key", b"v" * 1_000_000)
     set_limit(node, "--prefix=/slow/", "--bytes=1kB")
     node.client.KV.Put(rpc.PutRequest(key=b"/slow/key", ignore_value=True))
-    with pytest.raises(grpc.RpcError) as caught:
+    with StallMeter(cluster) as meter, pytest.raises(grpc.RpcError) as caught:
         node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"/slow/key"), timeout=2)
     assert caught.value.code() == grpc.StatusCode.DEADLINE_EXCEEDED
     # The node sends the reason 400 ms before the deadline. If it is late, the client's own timer fires first.
     reason = caught.value.details()
-    assert "the rate limit for prefix=/slow/" in reason or "waited" not in reason
-    stopwatch.check("waited" in reason, reason)
+    if "waited" in reason:
+        assert "the rate limit for prefix=/slow/" in reason
+    else:
+        assert meter.excuses("a timeout without its reason"), reason
 
     set_limit(node, "--address=127.0.0.1", "--requests=1")
     delayed = 'keyway_admission_delayed_total{plugin="rate-limit"}'

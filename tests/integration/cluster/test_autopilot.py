@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the leader does about the members by itself: docs/operate/autopilot.md."""
+"""What the leader does about the members by itself: docs/operate/automatic-membership.md."""
 
 import json
 import re
@@ -75,7 +75,7 @@ def test_learner_is_promoted_and_a_member_that_is_gone_is_removed(make_cluster, 
 
     with StallMeter(cluster) as meter:
         findings = list_member_findings()
-    assert not findings or meter.has_seen_stall(), findings
+    assert not findings or meter.excuses("a finding about the members"), findings
     wait_until("a finding that a stall has caused disappears", lambda: not list_member_findings(), interval=0.5)
 
 

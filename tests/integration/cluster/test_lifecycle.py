@@ -169,9 +169,9 @@ def test_slow_disks_everywhere_still_write_and_elect(make_cluster, kind, stopwat
             try:
                 cluster.one.client.put(b"slow", b"%d" % number, timeout=7)
             except grpc.RpcError:  # The node's limit of 7 s leaves no time for an election on these disks.
-                if stopwatch.is_timed or not meter.has_seen_stall():
+                if not meter.excuses("a failed write"):
                     raise
-    assert "disk_stalls" not in leader.log() or meter.has_seen_stall(), "a slow leader handed over to a slow one"
+    assert "disk_stalls" not in leader.log() or meter.excuses("a leader transfer"), "a slow leader handed over to a slow one"
     stopwatch.check(cluster.leader() is leader, "the leader has changed")
 
     leader = cluster.leader()

@@ -49,10 +49,11 @@ def begin_checks(meter: StallMeter, stopwatch: Any) -> CheckQuiet:
     """Returns a check of the names of findings. An earlier stall excuses only the findings that outlast it."""
     begun_at = time.monotonic()
 
+    def is_excused(name: str) -> bool:
+        return name in STALL_FINDINGS and meter.excuses(name, 0.0 if name in UNSTEADY_FINDINGS else begun_at)
+
     def check_quiet(names: Iterable[str], report: object) -> None:
-        unexcused = set(names) - (STALL_FINDINGS if meter.has_seen_stall(begun_at) else set())
-        if meter.has_seen_stall():
-            unexcused -= UNSTEADY_FINDINGS
+        unexcused = {name for name in names if not is_excused(name)}
         assert unexcused <= MACHINE_FINDINGS - UNSTEADY_FINDINGS, report
         stopwatch.check(not unexcused, report)  # These findings are about the machine's speed.
 
@@ -101,7 +102,7 @@ def test_an_idle_cluster_has_every_promise_verified(scene: Scene, meter: StallMe
     names = re.findall(r"(?m)^    \[(\w+), ", text)
     check_quiet(names, text)
     assert names or re.fullmatch(r"Nothing is wrong\.\n(Note: .* of the last 5 minutes.*\n)*", text)
-    assert "Note:" not in text or meter.has_seen_stall(), text
+    assert "Note:" not in text or meter.excuses("a note of doctor"), text
     scene.wait_until_healthy()
     wait_for_fresh_metrics(cluster)
 
