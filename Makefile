@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Every target installs and builds what it needs. `make help` lists the targets.
+# Every target installs and builds what it needs. `make help` lists the targets under the headings that follow ##@.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -45,10 +45,13 @@ PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-19 clang-tidy-19 shellcheck pytho
 CLANG_SUFFIX ?= -19
 WITH_CLANG := -DCMAKE_C_COMPILER=clang$(CLANG_SUFFIX) -DCMAKE_CXX_COMPILER=clang++$(CLANG_SUFFIX)
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9 -]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help:
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s:\n", groups++ ? "\n" : "", substr($$0, 5) } \
+	  /^[a-z0-9 -]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 install = @cmake/install-packages.sh $(1)
+
+##@ Build
 
 packages: ## install the Debian packages that the build and `make test` need
 	$(call install,$(PACKAGES_BUILD) $(PACKAGES_TEST))
@@ -73,6 +76,24 @@ build-tests:
 build-all: ## build the product, all tests and the benchmarks
 	$(call compile,all slow-tests release-tests)
 
+clean: ## remove build/, and keep the data of `make run` and `make cluster`
+	@rm -rf build
+
+##@ Run
+
+run: build-node ## start one node on 127.0.0.1:2379, with its data in ./keyway-data
+	@mkdir -p keyway-data
+	@exec build/bin/keywayd --config packaging/examples/single-node.toml
+
+cluster: build-node ## start three nodes on ports 2379, 22379 and 32379, with their data in ./keyway-a, -b and -c
+	@pids=(); trap 'kill "$${pids[@]}" 2>/dev/null || true; wait' EXIT; trap 'exit 130' INT TERM; \
+	for config in packaging/examples/three-nodes/*.toml; do \
+	  name=$$(basename $$config .toml); \
+	  build/bin/keywayd --config $$config > >(sed -u "s/^/$$name | /") 2>&1 & pids+=($$!); \
+	done; wait
+
+##@ Package
+
 package: REQUIRE_ALL := ON
 package: ## build Debian packages and a container image into build/package
 	$(call compile,product)
@@ -85,26 +106,6 @@ archive: build ## build the small and the complete archive into build/package; n
 
 test-archive: packages $(VENV)/.ready archive ## as root, test both archives in roots that have only glibc 2.28, and a toolchain
 	@$(PYTEST) archive $(ARGS)
-
-image-arm64: ## cross-build the arm64 image into build/package, and test it under qemu
-	$(call install,$(PACKAGES_BUILD) $(PACKAGES_ARM64))
-	@packaging/arm64/sysroot.sh build/arm64/sysroot $(LIBRARIES_ARM64)
-	@cmake -S . -B build/arm64/build -G Ninja --log-level=NOTICE --toolchain $(CURDIR)/packaging/arm64/toolchain.cmake \
-	  -DCMAKE_SYSROOT=$(CURDIR)/build/arm64/sysroot -DKEYWAY_TESTS=OFF $(CMAKE_ARGS) >/dev/null
-	@cmake --build build/arm64/build --target product --parallel $(JOBS)
-	@packaging/arm64/image.sh build/arm64/sysroot build/arm64/build build/package
-	@tests/arm64/smoke.sh build/package/keyway-image-arm64.tar build/arm64/smoke
-
-run: build-node ## start one node on 127.0.0.1:2379, with its data in ./keyway-data
-	@mkdir -p keyway-data
-	@exec build/bin/keywayd --config packaging/examples/single-node.toml
-
-cluster: build-node ## start three nodes on ports 2379, 22379 and 32379, with their data in ./keyway-a, -b and -c
-	@pids=(); trap 'kill "$${pids[@]}" 2>/dev/null || true; wait' EXIT; trap 'exit 130' INT TERM; \
-	for config in packaging/examples/three-nodes/*.toml; do \
-	  name=$$(basename $$config .toml); \
-	  build/bin/keywayd --config $$config > >(sed -u "s/^/$$name | /") 2>&1 & pids+=($$!); \
-	done; wait
 
 $(VENV)/.ready: tests/requirements.txt
 	@python3 -m venv $(VENV)
@@ -123,6 +124,8 @@ test-tools: packages $(VENV)/.ready $(VENV)/.ready-browser
 	$(call install,$(PACKAGES_TEST_SLOW) $(PACKAGES_LINT))
 	@$(MAKE) --no-print-directory $(VENV)/.ready-lint
 
+##@ Run a tier of tests
+
 test: packages $(VENV)/.ready build-tests ## run the unit tests, a short simulation and the quick integration tests
 	@$(RUN_TESTS) --tier quick $(ARGS)
 
@@ -135,6 +138,12 @@ test-slow: test-tools build-all ## run only what `make test-all` adds to `make t
 test-ci: test-tools ## run `make test-slow` without the release tests, which do not fit into CI
 	$(call compile,all slow-tests)
 	@$(RUN_TESTS) --tier ci $(ARGS) --also rocksdb-grpc-mtls
+
+release-check: ## as root, run or resume everything that CI leaves out, which takes hours; STEPS='sim fuzz'
+	$(call install,python3 git)
+	@cd tests && python3 -m runner.release_check $(STEPS)
+
+##@ Examine the tests
 
 TIER_TOOLS = $(if $(filter quick,$(TIER)),packages $(VENV)/.ready,test-tools)
 TIER_TARGETS = all $(if $(filter quick,$(TIER)),,slow-tests)
@@ -153,9 +162,7 @@ coverage: $(TIER_TOOLS) ## report the line and branch coverage of the unit and i
 	  KEYWAY_SANITIZED=coverage KEYWAY_KILL_ROUNDS=8 $(RUN_TESTS) --tier $(TIER) $(or $(ARGS),integration) || status=$$?; \
 	KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/runner/coverage_report.py build/coverage; exit $$status
 
-release-check: ## as root, run or resume everything that CI leaves out, which takes hours; STEPS='sim fuzz'
-	$(call install,python3 git)
-	@python3 tests/runner/release_check.py $(STEPS)
+##@ Run one suite
 
 test-unit: build-tests ## run the unit tests; ARGS='-R raft'
 	@ctest --test-dir build --output-on-failure --parallel $(JOBS) $(ARGS)
@@ -175,6 +182,8 @@ test-upstream: packages $(VENV)/.ready build ## as root, run etcd's and Kubernet
 test-variants: test-tools build-all ## run the cluster suites on every engine and transport; ARGS='lmdb-grpc-plain'
 	@$(RUN_TESTS) --variants $(ARGS)
 
+##@ Search for rare faults
+
 test-operator: packages $(VENV)/.ready build ## run the randomized operator test; SECONDS=600 or ARGS='--seeds 1..20'
 	@cd tests && ../$(VENV)/bin/python -m operations --seconds $(or $(SECONDS),600) $(ARGS)
 
@@ -186,6 +195,17 @@ soak: packages $(VENV)/.ready build ## look for leaks in one cluster under churn
 soak-rocksdb: packages $(VENV)/.ready build ## run the same test on RocksDB
 	@$(SOAK) --storage rocksdb
 
+sim: build-all ## run the deterministic simulator; SECONDS=600, ARGS='--seeds 1..1000' or ARGS='--seed 7 --trace'
+	@build/bin/keyway-sim $(if $(ARGS),$(ARGS),--seconds $(or $(SECONDS),600))
+
+sim-users: build-all ## simulate permission changes that race with writes, watches and faults; SEEDS=20000
+	@KEYWAY_USERS_SEEDS=$(or $(SEEDS),20000) KEYWAY_TEST_FILE=tests/sim/world/users_test.cc build/tests/sim_test
+
+mutants: build-all ## check that the simulator finds every seeded bug, and write tests/mutants/kernel/mutants.md
+	@python3 tests/mutants/kernel/run.py $(ARGS)
+
+##@ Check other compilers, libraries and processors
+
 test-debian13: ## as root, build HEAD and start a node in a fresh Debian 13; ARGS='make test' runs there afterwards
 	$(call install,mmdebstrap git)
 	@tests/fresh-root.sh trixie build/debian13 $(ARGS)
@@ -195,12 +215,6 @@ test-newest-libraries: ## build and try the product with conda-forge's newest co
 	@$(MAKE) --no-print-directory $(VENV)/.ready
 	@JOBS=$(JOBS) tests/newest_libraries/run.sh $(ARGS)
 
-sim: build-all ## run the deterministic simulator; SECONDS=600, ARGS='--seeds 1..1000' or ARGS='--seed 7 --trace'
-	@build/bin/keyway-sim $(if $(ARGS),$(ARGS),--seconds $(or $(SECONDS),600))
-
-sim-users: build-all ## simulate permission changes that race with writes, watches and faults; SEEDS=20000
-	@KEYWAY_USERS_SEEDS=$(or $(SEEDS),20000) KEYWAY_TEST_FILE=tests/sim/world/users_test.cc build/tests/sim_test
-
 sim-compilers: build-all ## check that the simulator gives the same traces when built by gcc and by clang
 	$(call install,$(PACKAGES_CLANG))
 	@cmake -S . -B build/clang -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo $(WITH_CLANG) >/dev/null
@@ -208,8 +222,16 @@ sim-compilers: build-all ## check that the simulator gives the same traces when 
 	@hashes() { $$1/bin/keyway-sim $(or $(ARGS),--seeds 1..20) --verbose | grep -o '^seed.* hash [0-9a-f]*'; }; \
 	diff <(hashes build) <(hashes build/clang) && echo "gcc and clang agree"
 
-mutants: build-all ## check that the simulator finds every seeded bug, and write tests/mutants/kernel/mutants.md
-	@python3 tests/mutants/kernel/run.py $(ARGS)
+image-arm64: ## cross-build the arm64 image into build/package, and test it under qemu
+	$(call install,$(PACKAGES_BUILD) $(PACKAGES_ARM64))
+	@packaging/arm64/sysroot.sh build/arm64/sysroot $(LIBRARIES_ARM64)
+	@cmake -S . -B build/arm64/build -G Ninja --log-level=NOTICE --toolchain $(CURDIR)/packaging/arm64/toolchain.cmake \
+	  -DCMAKE_SYSROOT=$(CURDIR)/build/arm64/sysroot -DKEYWAY_TESTS=OFF $(CMAKE_ARGS) >/dev/null
+	@cmake --build build/arm64/build --target product --parallel $(JOBS)
+	@packaging/arm64/image.sh build/arm64/sysroot build/arm64/build build/package
+	@tests/arm64/smoke.sh build/package/keyway-image-arm64.tar build/arm64/smoke
+
+##@ Measure the speed
 
 bench: packages $(VENV)/.ready ## measure Keyway and etcd under the same load, in about 30 minutes; ARGS='--only put'
 	$(call compile,$(if $(KEYWAY_BUILD),,product) keyway_loadgen keyway_kubeload)
@@ -218,6 +240,8 @@ bench: packages $(VENV)/.ready ## measure Keyway and etcd under the same load, i
 bench-checks: test-tools build-all ## run the checks of speed and latency, which need an idle machine
 	@ctest --test-dir build --output-on-failure --build-config Timed --label-regex timed
 	@export KEYWAY_TIMED=1; $(PYTEST) -m timed $(ARGS)
+
+##@ Check the code with linters, fuzzers and sanitizers
 
 lint: ## run the formatters, the linters and the type checker on new files, and the architecture checks
 	$(call install,$(PACKAGES_BUILD) $(PACKAGES_LINT))
@@ -263,6 +287,3 @@ define sanitized
 	  KEYWAY_KILL_ROUNDS=$(or $(KEYWAY_KILL_ROUNDS),8) KEYWAY_SANITIZED=$(1) \
 	  $(RUN_TESTS) --tier $(TIER) $(if $(ARGS),$(ARGS),integration)
 endef
-
-clean: ## remove build/, and keep the data of `make run` and `make cluster`
-	@rm -rf build

@@ -12,6 +12,9 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from harness import paths, releases
+from runner import release_changes as changes
+
 # These are targets of the Makefile. Those that need an idle machine come first, and test-all needs the image of package.
 STEPS = (
     *(
@@ -31,18 +34,16 @@ FULL_SETTINGS = {f"KEYWAY_{name}": "1" for name in ("TEST_DISK", "ALL_RELEASES",
 SETTING = re.compile(
     r"SECONDS|SEEDS|TIER|(CMAKE_)?ARGS|PYTEST_ADDOPTS|GTEST_FILTER|KEYWAY_(?!TEST_JOBS|RELEASE_).*"
 )
-# The steps themselves rewrite pages and records, so changes to those files outdate no result.
-SOURCES = (".", ":!*.md", ":!*/etcd_outcomes.txt", ":!tests/upstream/records")
 MARKER = "<!-- generated -->\n"
 
 
 @dataclasses.dataclass
 class Record:
-    commit: str  # It ends with "-dirty" if the sources had uncommitted changes.
+    commit: str
     settings: list[str]
     result: str = "unfinished"
     seconds: int = 0
-    earlier_failures: int = 0  # On the same sources.
+    earlier_failures: int = 0  # On the same sources. The page does not show them.
     coverage: str = ""
     skipped_tests: int = 0  # Without the skips that CI accepts.
 
@@ -56,34 +57,14 @@ def list_settings(environment: Mapping[str, str]) -> list[str]:
     ]
 
 
-def describe_result(record: Record) -> str:
-    text = record.result
-    if record.settings:
-        text += ", shortened or changed by `" + " ".join(record.settings).replace("|", r"\|") + "`"
-    if record.skipped_tests:
-        text += f" (skipped tests: {record.skipped_tests})"
-    if record.earlier_failures:
-        text += f" (earlier failures: {record.earlier_failures})"
-    return text
-
-
-def format_results(records: Mapping[str, Record]) -> str:
-    if not records:
-        return "The release check has not run for this release. No step has a result, and the coverage is not measured.\n"
-    lines = ["| Step | Commit | Minutes | Result |", "| --- | --- | ---: | --- |"]
-    for step, record in records.items():
-        lines.append(
-            f"| `{step}` | {record.commit} | {record.seconds / 60:.1f} | {describe_result(record)} |"
-        )
-    if missing := [f"`{step}`" for step in STEPS if step not in records]:
-        lines += ["", f"Not run: {', '.join(missing)}."]
-    coverage = records["coverage"].coverage if "coverage" in records else ""
-    return "\n".join([*lines, "", f"Coverage: {coverage or 'not measured'}.", ""])
+class UncommittedChangesError(Exception):
+    """The check refuses to run, because a result must belong to a commit."""
 
 
 class ReleaseCheck:
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, previous_release: str) -> None:
         self._root = root
+        self._previous_release = previous_release
         self._folder = root / "build" / "release-check"
 
     def read_records(self) -> dict[str, Record]:
@@ -91,16 +72,17 @@ class ReleaseCheck:
         return {step: Record(**json.loads(file.read_text())) for step, file in files.items() if file.exists()}
 
     def list_open_steps(self) -> list[str]:
-        """Returns the steps that have not passed at full length on today's sources."""
+        """Returns the steps that are not skipped, and have not passed at full length on today's sources."""
         done = [
             step
             for step, record in self.read_records().items()
             if record.result == "passed" and not record.settings and self._is_current(record)
         ]
-        return [step for step in STEPS if step not in done]
+        return [step for step in STEPS if step not in done and not self._explain_skip(step)]
 
     def run(self, steps: Sequence[str], environment: Mapping[str, str]) -> bool:
         """Continues after a failure, and returns whether all these steps have passed."""
+        self._require_committed([".", *(f":!{path}" for path in changes.RESULTS)])
         try:
             results = [self._run_step(step, {**FULL_SETTINGS, **environment}) for step in steps]
         finally:
@@ -110,15 +92,51 @@ class ReleaseCheck:
         return all(results)
 
     def write_page(self) -> str:
-        page, results = self._root / "docs" / "stability.md", format_results(self.read_records())
+        page, records = self._root / "docs" / "stability.md", self.read_records()
+        rows = [
+            ["Step", "Result", "Shortened", "Product changed since", "Commit", "Minutes"],
+            [*["---"] * 5, "---:"],
+            *([f"`{step}`", *self._describe_step(step, records.get(step))] for step in STEPS),
+        ]
+        coverage = records["coverage"].coverage if "coverage" in records else ""
+        results = "".join(f"| {' | '.join(row)} |\n" for row in rows)
+        results += f"\nCoverage: {coverage or 'not measured'}.\n"
         page.write_text(page.read_text().partition(MARKER)[0] + MARKER + "\n" + results)
         return results
 
+    def _explain_skip(self, step: str) -> str | None:
+        """Returns the reason if the step runs only when STEPS names it."""
+        if step == "soak-rocksdb":
+            return "the soak test runs on one engine"
+        release = self._previous_release
+        if step in changes.PLATFORMS and not changes.has_build_changed(self._root, release, step):
+            return "its build configuration is that of the previous release"
+        return None
+
+    def _describe_step(self, step: str, record: Record | None) -> list[str]:
+        if record is None:
+            reason = self._explain_skip(step)
+            return [f"skipped: {reason}" if reason else "not run", *["-"] * 4]
+        settings = " ".join(record.settings).replace("|", r"\|")
+        return [
+            record.result + (f" (skipped tests: {record.skipped_tests})" if record.skipped_tests else ""),
+            f"yes: `{settings}`" if settings else "no",
+            "yes" if changes.has_changed(self._root, record.commit, changes.PRODUCT) else "no",
+            record.commit,
+            f"{record.seconds / 60:.1f}",
+        ]
+
+    def _require_committed(self, pathspecs: Sequence[str]) -> None:
+        if files := changes.list_uncommitted(self._root, pathspecs):
+            advice = "The release check refuses uncommitted changes. Commit or remove them, and run it again:"
+            raise UncommittedChangesError("\n".join([advice, *files]))
+
     def _run_step(self, step: str, environment: Mapping[str, str]) -> bool:
-        commit = self._run_git("rev-parse", "--short=8", "HEAD")
-        record = Record(commit + ("-dirty" if self._is_dirty() else ""), list_settings(environment))
+        self._require_committed(changes.SOURCES)  # They may have changed during the previous step.
+        commit = changes.run_git(self._root, "rev-parse", "--short=8", "HEAD")
+        record = Record(commit, list_settings(environment))
         if (earlier := self.read_records().get(step)) and self._is_current(earlier):
-            record.earlier_failures = earlier.earlier_failures + (earlier.result == "FAILED")
+            record.earlier_failures = earlier.earlier_failures + (earlier.result == "failed")
         self._save(step, record)
         table = self._root / "build" / "coverage" / "coverage.txt"
         if step == "coverage":
@@ -133,16 +151,16 @@ class ReleaseCheck:
         skips.write_text("")
         variables["RELEASE_CHECK_SKIPS"] = str(skips)
         status = subprocess.call(["make", "--no-print-directory", step], cwd=self._root, env=variables)
-        record.result, record.seconds = "FAILED" if status else "passed", round(time.monotonic() - started)
+        record.result, record.seconds = "failed" if status else "passed", round(time.monotonic() - started)
         record.skipped_tests = len(skips.read_text().splitlines())
-        if not self._is_current(record):  # The sources may have changed during the step.
-            record.commit = commit + "-dirty"
-        if step == "coverage" and table.exists():
+        if record.result == "passed" and not self._is_current(record):
+            record.result = "void: the sources changed during the step"
+        elif step == "coverage" and table.exists():
             lines, branches = re.findall(r"[\d.]+ %", table.read_text().splitlines()[-1])
             record.coverage = f"{lines} of lines and {branches} of branches"
         self._save(step, record)
         print(f"==== make {step}: {record.result}", flush=True)
-        return status == 0
+        return record.result == "passed"
 
     def _save(self, step: str, record: Record) -> None:
         self._folder.mkdir(parents=True, exist_ok=True)
@@ -150,16 +168,9 @@ class ReleaseCheck:
         draft.write_text(json.dumps(dataclasses.asdict(record), indent=2) + "\n")
         draft.replace(draft.with_suffix(".json"))
 
-    def _run_git(self, *arguments: str) -> str:
-        return subprocess.check_output(["git", *arguments], cwd=self._root, text=True).strip()
-
-    def _is_dirty(self) -> bool:
-        return bool(self._run_git("status", "--porcelain", "--", *SOURCES))
-
     def _is_current(self, record: Record) -> bool:
-        if record.commit.endswith("-dirty") or self._is_dirty():
-            return False
-        return subprocess.call(["git", "diff", "--quiet", record.commit, "--", *SOURCES], cwd=self._root) == 0
+        is_edited = bool(changes.list_uncommitted(self._root, changes.SOURCES))
+        return not is_edited and not changes.has_changed(self._root, record.commit, changes.SOURCES)
 
 
 def main() -> int:
@@ -169,9 +180,15 @@ def main() -> int:
     options = parser.parse_args()
     if unknown := [step for step in options.steps if step not in STEPS]:
         parser.error(f"unknown step {unknown[0]}. The steps are: {' '.join(STEPS)}")
-    check = ReleaseCheck(Path(__file__).resolve().parents[2])
-    steps = [] if options.report else options.steps or check.list_open_steps()
-    return 0 if check.run(steps, os.environ) else 1
+    check = ReleaseCheck(paths.ROOT, releases.RELEASE_0_6)
+    if options.report:
+        print(check.write_page())
+        return 0
+    try:
+        return 0 if check.run(options.steps or check.list_open_steps(), os.environ) else 1
+    except UncommittedChangesError as error:
+        print(error, file=sys.stderr)
+        return 1
 
 
 if __name__ == "__main__":

@@ -8,11 +8,16 @@ import subprocess
 import pytest
 
 from harness import paths
-from runner.release_check import MARKER, STEPS, ReleaseCheck, list_settings
+from runner import release_changes
+from runner.release_check import MARKER, STEPS, ReleaseCheck, UncommittedChangesError, list_settings
 from runner.report import Report
 
 MAKEFILE = """
-sim fuzz:
+PACKAGES_BUILD := cmake \\
+\tlibssl-dev
+PACKAGES_ARM64 := qemu
+PACKAGES_TEST := curl
+sim fuzz soak-rocksdb:
 \ttest -z "$(FAIL)"
 test-all:
 \tcp build/skips $(RELEASE_CHECK_SKIPS)
@@ -23,11 +28,26 @@ coverage: sim
 """
 PLAIN = {"PATH": os.environ["PATH"]}
 FAILING = {**PLAIN, "FAIL": "1"}
+PLATFORMS = set(release_changes.PLATFORMS)
+DEFAULT_STEPS = set(STEPS) - PLATFORMS - {"soak-rocksdb"}
 
 
 def commit(root):
     script = "git add . && git -c user.name=test -c user.email=test@localhost commit -qm change && git rev-parse HEAD"
     return subprocess.check_output(["sh", "-c", script], cwd=root, env=PLAIN, text=True)[:8]
+
+
+def append(root, name, text="changed\n"):
+    (root / name).parent.mkdir(parents=True, exist_ok=True)
+    with (root / name).open("a") as file:
+        file.write(text)
+
+
+def read_rows(root):
+    """Returns the result, the shortening and the change of the product for each step on the page."""
+    rows = re.findall(r"(?m)^\| `(.*?)` \| (.*) \|$", (root / "docs/stability.md").read_text())
+    assert tuple(step for step, _ in rows) == STEPS
+    return {step: cells.split(" | ")[:3] for step, cells in rows}
 
 
 @pytest.fixture
@@ -37,12 +57,12 @@ def check(tmp_path):
     (tmp_path / "Makefile").write_text(MAKEFILE)
     (tmp_path / ".gitignore").write_text("build\n")
     subprocess.run(["git", "init", "-q"], cwd=tmp_path, env=PLAIN, check=True)
-    commit(tmp_path)
-    return ReleaseCheck(tmp_path)
+    append(tmp_path, "lib/CMakeLists.txt", "find_package(ZLIB)\nadd_compile_options(-Wall)\n")
+    return ReleaseCheck(tmp_path, previous_release=commit(tmp_path))
 
 
 def list_done(check):
-    return set(STEPS) - set(check.list_open_steps())
+    return DEFAULT_STEPS - set(check.list_open_steps())
 
 
 def test_only_a_full_pass_on_the_same_sources_is_skipped(check, tmp_path):
@@ -52,35 +72,96 @@ def test_only_a_full_pass_on_the_same_sources_is_skipped(check, tmp_path):
     assert list_done(check) == {"sim"}
 
     (tmp_path / "new.cc").touch()
-    assert check.run(["fuzz"], PLAIN)
-    assert "-dirty" in check.write_page()
     assert not list_done(check)
     commit(tmp_path)
     assert not list_done(check)
 
 
+@pytest.mark.parametrize("name", ["Makefile", "new.cc", "docs/new.md"])
+def test_uncommitted_changes_are_refused(check, tmp_path, name):
+    append(tmp_path, name)
+    with pytest.raises(UncommittedChangesError, match=f"(?s)Commit or remove.*{name}"):
+        check.run(["sim"], PLAIN)
+    assert not check.read_records()
+
+
+def test_the_files_that_the_check_rewrites_do_not_block_it(check, tmp_path):
+    for pathspec in release_changes.RESULTS:
+        names = release_changes.run_git(paths.ROOT, "ls-files", pathspec).splitlines()
+        assert names, pathspec
+        for name in names:
+            append(tmp_path, name)
+    assert check.run(["sim"], PLAIN)
+    assert list_done(check) == {"sim"}
+
+
 def test_the_page_names_every_shortcoming(check, tmp_path):
-    assert "has not run" in check.write_page()
-    head = commit(tmp_path)
     check.run(["sim", "fuzz"], FAILING)
     check.run(["sim"], PLAIN)
     check.run(["coverage"], {**PLAIN, "TIER": "quick"})
 
-    page = (tmp_path / "docs/stability.md").read_text()
+    page, rows = (tmp_path / "docs/stability.md").read_text(), read_rows(tmp_path)
     assert page.startswith(f"Labels\n{MARKER}\n| Step ")
-    assert dict(re.findall(rf"\| `(.*?)` \| {head} \| [\d.]+ \| (.*) \|", page)) == {
-        "sim": "passed (earlier failures: 1)",
-        "fuzz": "FAILED",
-        "coverage": "passed, shortened or changed by `TIER=quick`",
-    }
-    assert set(re.findall("`(.*?)`", page.partition("Not run:")[2])) == set(STEPS) - {
-        "sim",
-        "fuzz",
-        "coverage",
-    }
+    assert rows.pop("sim") == ["passed", "no", "no"]
+    assert check.read_records()["sim"].earlier_failures == 1
+    assert rows.pop("fuzz") == ["failed", "no", "no"]
+    assert rows.pop("coverage") == ["passed", "yes: `TIER=quick`", "no"]
+    for step, (result, *_) in rows.items():
+        assert re.fullmatch("not run" if step in DEFAULT_STEPS else "skipped: .+", result)
     assert "87.5 % of lines and 75.0 % of branches" in page
     check.run(["coverage"], FAILING)
     assert "Coverage: not measured." in check.write_page()
+
+
+def test_a_skipped_step_runs_if_it_is_named(check, tmp_path):
+    assert check.run(["soak-rocksdb"], PLAIN)
+    assert read_rows(tmp_path)["soak-rocksdb"][0] == "passed"
+
+
+@pytest.mark.parametrize(
+    ("names", "answer"),
+    [
+        (["kernel/raft/raft.cc"], "yes"),
+        (["packaging/debian/rules"], "yes"),
+        (["sdk/cpp/keyway/testing/kernel.hpp"], "yes"),
+        (["tests/run.py", "docs/a.svg", "kernel/README.md", "host/a/a_test.cc", "lib/a/testing/a.h"], "no"),
+    ],
+)
+def test_the_page_says_whether_the_product_has_changed(check, tmp_path, names, answer):
+    check.run(["sim"], PLAIN)
+    for name in names:
+        append(tmp_path, name)
+    commit(tmp_path)
+    check.write_page()
+    assert read_rows(tmp_path)["sim"] == ["passed", "no", answer]
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "steps"),
+    [
+        ("lib/CMakeLists.txt", "add_library(log-files new.cc)", set()),
+        ("host/CMakeLists.txt", "find_package(ZLIB)", set()),
+        ("Makefile", "PACKAGES_TEST += jq", set()),
+        ("lib/CMakeLists.txt", "find_package(Boost)", PLATFORMS),
+        ("lib/CMakeLists.txt", "add_compile_options(-march=native)", PLATFORMS),
+        ("cmake/KeywayDependencies.cmake", "set(a b)", PLATFORMS),
+        ("Makefile", "PACKAGES_BUILD += libz-dev", PLATFORMS),
+        ("Makefile", "PACKAGES_ARM64 += jq", {"image-arm64"}),
+        ("packaging/arm64/toolchain.cmake", "set(a -mcpu=b)", {"image-arm64"}),
+        ("tests/fresh-root.sh", "true", {"test-debian13"}),
+    ],
+)
+def test_another_platform_is_checked_only_if_its_build_has_changed(check, tmp_path, name, text, steps):
+    append(tmp_path, name, text)
+    commit(tmp_path)
+    assert set(check.list_open_steps()) == DEFAULT_STEPS | steps
+
+
+def test_the_rules_name_existing_files_and_variables():
+    makefile = (paths.ROOT / "Makefile").read_text()
+    for files, variables in release_changes.PLATFORMS.values():
+        assert all((paths.ROOT / file).exists() for file in (*release_changes.SHARED_BUILD_FILES, *files))
+        assert all(f"\n{name} " in makefile for name in variables)
 
 
 def test_an_interrupted_step_replaces_its_earlier_result(check, monkeypatch, tmp_path):
@@ -117,10 +198,19 @@ def test_the_page_counts_unexpected_skips(check, tmp_path):
     assert "passed (skipped tests: 2)" in check.write_page()
 
 
-def test_an_edit_during_a_step_is_reported(check, capsys):
-    check.run(["sim", "mutants"], PLAIN)
-    assert check.read_records()["mutants"].commit.endswith("-dirty")
-    assert "sim" in capsys.readouterr().out.partition("Not passed")[2].split()
+def test_an_edit_during_a_step_voids_it_and_ends_the_check(check, tmp_path):
+    with pytest.raises(UncommittedChangesError, match="edited"):
+        check.run(["sim", "mutants", "fuzz"], PLAIN)
+    rows = read_rows(tmp_path)
+    assert [rows[step][0].split(":")[0] for step in ("sim", "mutants", "fuzz")] == [
+        "passed",
+        "void",
+        "not run",
+    ]
+    assert not list_done(check)
+    (tmp_path / "edited.cc").unlink()
+    assert list_done(check) == {"sim"}
+    assert not check.run(["mutants"], PLAIN)
 
 
 def test_make_cannot_ignore_a_failure(check):
