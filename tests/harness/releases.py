@@ -15,7 +15,8 @@ RELEASE_0_2 = "eeb56e48"
 RELEASE_BEFORE_SETTINGS = "e07b48b4"  # The last commit with cluster version 3.
 RELEASE_BEFORE_SITES = "197847b6"  # The last commit with cluster version 4.
 RELEASE_0_4 = "9f5abc10"
-RELEASE_0_5 = "28071d33"  # CI upgrades from this one.
+RELEASE_0_5 = "28071d33"
+RELEASE_0_6 = "59b1e70e"  # CI upgrades from this one.
 CLUSTER_VERSIONS = {
     RELEASE_0_1: 1,
     RELEASE_0_2: 2,
@@ -23,6 +24,7 @@ CLUSTER_VERSIONS = {
     RELEASE_BEFORE_SITES: 4,
     RELEASE_0_4: 5,
     RELEASE_0_5: 6,
+    RELEASE_0_6: 7,
 }
 TARGETS = ["node", "auth-password", "auth-mtls", "keyway-etcd"]
 # CI builds only the server and the plugins that a test node loads. The tests use today's keywayctl.
@@ -50,7 +52,7 @@ def list_tested_releases() -> list[str]:
         for release in (RELEASE_0_2, RELEASE_BEFORE_SITES)
         if os.environ.get(f"KEYWAY_RELEASE_{release.upper()}") or os.environ.get("KEYWAY_ALL_RELEASES")
     ]
-    return [RELEASE_0_5, RELEASE_0_4, RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
+    return [RELEASE_0_6, RELEASE_0_5, RELEASE_0_4, RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
 
 
 def build_release(commit: str = RELEASE_0_1, *more_targets: str) -> pathlib.Path:
@@ -67,8 +69,8 @@ def build_release(commit: str = RELEASE_0_1, *more_targets: str) -> pathlib.Path
         if not (folder / "done").exists():
             shutil.rmtree(folder, ignore_errors=True)
             _extract(commit, folder / "source")
-            targets = SERVER_TARGETS if commit in (RELEASE_0_4, RELEASE_0_5) else TARGETS
-            if commit == RELEASE_0_5:
+            targets = SERVER_TARGETS if commit in (RELEASE_0_4, RELEASE_0_5, RELEASE_0_6) else TARGETS
+            if commit in (RELEASE_0_5, RELEASE_0_6):
                 targets = [*targets, "flight-recorder"]
             # From release 0.5 on, only paths inside the source folder stay out of ccache's keys.
             (folder / "build").symlink_to("source/build")

@@ -34,6 +34,9 @@ VERSION_5_COMMANDS = (
 )
 ALLOW_LARGE_REQUESTS = ("settings", "set", "limits.request_bytes_max", "10MiB")
 LARGE_VALUE = b"v" * (5 << 20)  # Releases before cluster version 6 cannot replicate it.
+# An upgrade from the other releases has nothing to finalize.
+OLDER_VERSION_RELEASES = [one for one in list_tested_releases() if CLUSTER_VERSIONS[one] < NEWEST_VERSION]
+SAME_VERSION_RELEASES = [one for one in list_tested_releases() if one not in OLDER_VERSION_RELEASES]
 
 
 @pytest.fixture(params=list_tested_releases())
@@ -119,6 +122,61 @@ def check_large_requests_are_refused(node, old_version):
     assert refused in refusal(node.client.put, b"large", LARGE_VALUE)
 
 
+@contextlib.contextmanager
+def check_writes_and_events(cluster):
+    """Runs a writer and a watch on each member. In the end, no acknowledged write and no event may be missing."""
+    writer = Writer(cluster)
+    watchers = [Watcher(node, b"k") for node in cluster]
+    try:
+        yield writer
+        writer.stop()
+
+        stored = sorted((pair.mod_revision, pair.key) for pair in cluster.nodes["a"].client.prefix(b"k"))
+        assert {(revision, key) for key, revision in writer.acknowledged.items()} <= set(stored)
+        wait_until("all events", lambda: all(len(watcher.seen) >= len(stored) for watcher in watchers))
+        for watcher in watchers:
+            assert watcher.seen == stored
+    finally:
+        writer.stop()
+        for watcher in watchers:
+            watcher.stop()
+
+
+@pytest.mark.parametrize("release", SAME_VERSION_RELEASES)
+def test_an_upgrade_within_a_cluster_version_can_always_be_rolled_back(make_old_cluster, old):
+    cluster = make_old_cluster(3, snapshot_entries=10, check_options=['digest_interval = "1s"'])
+    a, b, c = cluster
+    with check_writes_and_events(cluster) as writer:
+        for node in cluster:
+            writer.wait_for_progress()
+            restart(node, paths.KEYWAYD)
+            cluster.move_leader(node)
+            wait_for_state(cluster, f"Cluster version {NEWEST_VERSION}. No upgrade is pending.")
+        for command in (SET_QUOTA, *VERSION_5_COMMANDS, ALLOW_LARGE_REQUESTS):
+            run_ctl(c.endpoint, *command)
+        wait_until("a large write", lambda: a.client.put(b"large", LARGE_VALUE))
+
+        # The old release opens what the new one wrote, and installs a snapshot that a new leader sends.
+        assert b.stop() == 0
+        outrun(a, c)
+        log_size = len(b.log())
+        restart(b, old)
+        assert "applied snapshot" in b.log()[log_size:]
+
+        # It can lead the upgraded members, which then go back too.
+        cluster.move_leader(b)
+        for node in (a, c):
+            writer.wait_for_progress()
+            restart(node, old)
+        writer.wait_for_progress()
+    cluster.hashes_agree()
+    for node in cluster:
+        wait_for_quota(node)
+        assert node.client.get(b"large").kvs[0].value == LARGE_VALUE
+        assert "state_digests_differ" not in node.log()
+
+
+@pytest.mark.parametrize("release", OLDER_VERSION_RELEASES)
 def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cluster, old, old_version):
     cluster = make_old_cluster(3, snapshot_entries=10, check_options=['digest_interval = "1s"'])
     a, b, c = cluster
@@ -126,10 +184,8 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         assert "Keyway 0.1" in run_ctl(cluster.endpoints, "cluster", "version", code=1)
     else:
         wait_for_state(cluster, f"Cluster version {old_version}. No upgrade is pending.")
-    writer = Writer(cluster)
-    watchers = [Watcher(node, b"k") for node in cluster]
     allow_large_requests_in_file(a)
-    try:
+    with check_writes_and_events(cluster) as writer:
         for node in (a, b):
             writer.wait_for_progress()
             restart(node, paths.KEYWAYD)
@@ -176,17 +232,6 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         a.client.revision()  # After a linearizable read, this member has applied the new cluster version.
         a.client.put(b"large", LARGE_VALUE)
         writer.wait_for_progress()
-        writer.stop()
-
-        stored = sorted((pair.mod_revision, pair.key) for pair in a.client.prefix(b"k"))
-        assert {(revision, key) for key, revision in writer.acknowledged.items()} <= set(stored)
-        wait_until("all events", lambda: all(len(watcher.seen) >= len(stored) for watcher in watchers))
-        for watcher in watchers:
-            assert watcher.seen == stored
-    finally:
-        writer.stop()
-        for watcher in watchers:
-            watcher.stop()
     cluster.hashes_agree()
     for node in cluster:
         assert read_versions(node.endpoint)["cluster_version"] == NEWEST_VERSION
@@ -227,6 +272,7 @@ def test_a_snapshot_of_many_chunks_passes_between_releases(make_old_cluster, sen
     cluster.hashes_agree()
 
 
+@pytest.mark.parametrize("release", OLDER_VERSION_RELEASES)
 def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make_old_cluster, old_version):
     cluster = make_old_cluster(1)
     node = cluster.one

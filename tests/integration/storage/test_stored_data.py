@@ -82,8 +82,8 @@ def test_stored_data_opens_with_the_recorded_hash(name, label):
                 assert "index_checkpoint_loaded" in node.log()
         if "history" in record:
             assert read_history(cluster) == record["history"]
-        if version := folder.partition("_cluster")[2]:
-            assert read_versions(cluster.endpoints)["cluster_version"] == int(version)
+        if version := re.search(r"_cluster(\d+)", folder):
+            assert read_versions(cluster.endpoints)["cluster_version"] == int(version[1])
         client = cluster.leader().client
         uncommitted = len(client.get(b"uncommitted").kvs)
         assert uncommitted <= record.get("has_uncommitted_put", 0)
