@@ -7,7 +7,7 @@
 
 #include "kernel/member/membership.h"
 #include "kernel/service/admission/intake.h"
-#include "kernel/service/cluster/rule_changes.h"
+#include "kernel/service/cluster/rule_verbs.h"
 #include "kernel/state/key_prefix.h"
 #include "kernel/service/cluster/failover_requests.h"
 #include "kernel/service/service.h"

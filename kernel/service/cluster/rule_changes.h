@@ -4,10 +4,7 @@
 // KW_REQ_RULE_REMOVE. The host validates and proposes them. [core]
 #pragma once
 
-#include <string>
-#include <vector>
-
-#include "kernel/service/verbs.h"
+#include "keyway/kernel.h"
 
 namespace keyway::core {
 
@@ -17,11 +14,5 @@ struct RuleChange {
   bool is_setting_request;
 };
 RuleChange ReadRuleChange(const kw_request& request);
-
-// These are columns of verbs.cc. `chosen.change`, unless it is empty, replaces the requested value.
-void EncodeRuleChange(const ProposalSource& source, const kw_request& request, const Chosen& chosen,
-                      std::string* out);
-void DescribeRuleChange(const kw_request& request, const kw_reply* maybe_reply, kw_observed* out,
-                        std::vector<kw_touch>* touches);
 
 }  // namespace keyway::core
