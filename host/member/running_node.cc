@@ -89,7 +89,7 @@ core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& 
       &vitals, &services->recorder, &services->connections};
   core::CoreDeps deps = CoreDepsOf(plugins, *services);
   deps.measure_store_space = MakeStoreSpaceGauge(config, plugins.PluginOptions());
-  deps.make_host = [host](core::Kernel kernel) { return std::make_unique<core::NodeHost>(kernel, host); };
+  deps.make_host = [host](const core::Kernel& kernel) { return std::make_unique<core::NodeHost>(kernel, host); };
   return deps;
 }
 

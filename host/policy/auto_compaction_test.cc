@@ -16,7 +16,7 @@ constexpr uint64_t kMinuteMs = 60'000;
 // One revision a minute, from now on.
 struct WrittenMember : ServingMember {
   explicit WrittenMember(CoreConfig config) : ServingMember({1}, 1, std::move(config)) {
-    service.SetHost(std::make_unique<PolicyHost>(&service, nullptr));
+    service.SetHost(std::make_unique<PolicyHost>(Kernel(&service), nullptr));
     Lead();
   }
   void PassMinutes(int minutes) {
@@ -90,7 +90,7 @@ TEST(AutoCompaction, FollowsANewRetention) {
 
 TEST(AutoCompaction, IsTheLeadersAlone) {
   ServingMember member({1, 2}, 1, CoreConfig{{.revisions_kept = 1}});
-  member.service.SetHost(std::make_unique<PolicyHost>(&member.service, nullptr));
+  member.service.SetHost(std::make_unique<PolicyHost>(Kernel(&member.service), nullptr));
   member.Follow(5);
   for (int i = 0; i < 10; ++i) member.Put("k");
 

@@ -167,7 +167,7 @@ TEST(MemberWatch, DoesNothingThatIsNotConfigured) {
 // The only voter, and a learner that has been there once.
 struct Leader : ServingMember {
   explicit Leader(CoreConfig config) : ServingMember({1}, 1, std::move(config)) {
-    service.SetHost(std::make_unique<PolicyHost>(&service, nullptr));
+    service.SetHost(std::make_unique<PolicyHost>(Kernel(&service), nullptr));
     Lead();
     const Member learner{.id = 2, .peer_urls = {UrlOf(2)}};
     KW_CHECK(state.members.Apply({.kind = ChangeKind::kAddLearner, .member = learner}).ok());

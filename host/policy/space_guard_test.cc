@@ -21,7 +21,7 @@ constexpr size_t kValueBytes = 10'000;
 class SpaceGuardTest : public ::testing::Test {
  protected:
   SpaceGuardTest() {
-    member_.service.SetHost(std::make_unique<PolicyHost>(&member_.service, nullptr));
+    member_.service.SetHost(std::make_unique<PolicyHost>(Kernel(&member_.service), nullptr));
     member_.Lead();
     member_.state.members.RaiseVersion(kClusterVersionNewest);
   }

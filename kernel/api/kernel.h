@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Kernel is everything that the host can do to a running member. The opposite direction is kernel/base/host.h.
+// Kernel is everything that the host can do on a member's core thread. The opposite direction is kernel/base/host.h.
 //
 // No operation writes the replicated state. The host proposes a command, Raft orders it, and every member applies it
 // without asking its host. Members with different hosts or options therefore keep the same state.
@@ -20,8 +20,8 @@ namespace keyway::core {
 
 class Kernel : public KernelView {
  public:
-  // The conversion is implicit, so that CoreDeps::make_host can be a function of a Kernel.
-  Kernel(Service* service) : KernelView(service) {}
+  // The core creates it, and passes it to CoreDeps::make_host.
+  explicit Kernel(Service* service) : KernelView(service) {}
 
   // ---- Clients' requests ----
   // An Answer is the duty to respond to one request. The host completes it, or returns it through one of these.

@@ -19,6 +19,8 @@
 
 namespace keyway::core {
 
+class Service;
+
 struct PeerStatus {
   bool is_impaired = false;
   std::optional<uint64_t> slowness;  // The peer's Kernel::ReportSlowness(). Older releases report none.

@@ -6,6 +6,7 @@
 #include <memory>
 #include <utility>
 
+#include "kernel/api/kernel.h"
 #include "kernel/base/limits.h"
 #include "kernel/core/core.h"
 #include "kernel/replica/recovery.h"
@@ -61,7 +62,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       published_({&self_, raft_, &state_, &roster_, &damage_, &service_.reads, &service_.upgrade,
                   &service_.availability, inbox}) {
   self_.has_volatile_store = engine_.is_volatile();
-  if (deps.make_host) service_.SetHost(deps.make_host(&service_));
+  if (deps.make_host) service_.SetHost(deps.make_host(Kernel(&service_)));
 }
 
 Core::~Core() {

@@ -149,7 +149,7 @@ struct CoreConfig : LiveOptions {
   StepSizes steps;
 };
 
-class Service;
+class Kernel;
 
 // Plugins and services; all outlive the core.
 struct CoreDeps {
@@ -163,7 +163,7 @@ struct CoreDeps {
   Logger* logger = nullptr;
   MetricsRegistry* metrics = nullptr;
   // Creates the host once the core's parts exist. The core owns it. If this is empty, NoHost() is used.
-  std::function<std::unique_ptr<Host>(Service* service)> make_host;
+  std::function<std::unique_ptr<Host>(const Kernel& kernel)> make_host;
   // [store] Returns how many bytes the store may still add to its disk. If this is empty, there is no limit.
   std::function<uint64_t()> measure_store_space;
   // For the simulator; may be empty. [core] An entry was applied in full.

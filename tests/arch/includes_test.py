@@ -29,7 +29,7 @@ KERNEL = {
     "replica": {"auth", "base", "raft", "mvcc", "lease", "member", "state", "engine"},
     "service": {"auth", "base", "state", "engine", "replica", "raft", "mvcc", "watch", "lease", "member"},
     "api": {"auth", "base", "raft", "replica", "service", "state"},
-    "core": {"base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
+    "core": {"api", "base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
 }
 # The folders of the host. Each may include those before it.
 HOST = ["policy", "plugins", "system", "common", "offline", "data", "start", "restart", "live", "admission", "memory", "times", "telemetry", "reports", "member"]

@@ -139,8 +139,8 @@ bool SimNode::Start(core::CoreConfig config) {
   deps.transport = network_->table();
   deps.executor = this;
   deps.measure_store_space = [this] { return store_space_bytes; };
-  deps.make_host = [this](core::Service* service) {
-    return std::make_unique<core::PolicyHost>(service, &settings_host_);
+  deps.make_host = [this](const core::Kernel& kernel) {
+    return std::make_unique<core::PolicyHost>(kernel, &settings_host_);
   };
   deps.logger = logger_.get();
   deps.metrics = metrics_.get();
