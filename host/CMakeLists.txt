@@ -50,9 +50,9 @@ keyway_host_library(keyway_live_options COLD FOLDER live
 keyway_host_library(keyway_admission FOLDER admission
   SOURCES delay_queues.cc gate.cc holders.cc key_accesses.cc policy_gate.cc ranking.cc request_cost.cc stand_in_requests.cc
           policy_watches.cc
-  LIBS keyway_core keyway_limits keyway_plugin_host absl::btree)
+  LIBS keyway_base keyway_limits keyway_plugin_host absl::btree)
 keyway_host_library(keyway_memory LIGHT FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc
-  LIBS keyway_core keyway_resources keyway_system)
+  LIBS keyway_base keyway_resources keyway_system)
 keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc
   LIBS keyway_base keyway_layout)
 keyway_host_library(keyway_telemetry FOLDER telemetry
@@ -65,7 +65,7 @@ keyway_host_library(keyway_reports COLD FOLDER reports
   LIBS keyway_admission keyway_telemetry keyway_times)
 keyway_host_library(keyway_host LIGHT FOLDER member
   SOURCES daemon.cc kernel_table.cc node_host.cc offline_work.cc running_node.cc ../system/last_words.cc
-  LIBS keyway_memory keyway_policy keyway_reports keyway_restart)
+  LIBS keyway_core keyway_memory keyway_policy keyway_reports keyway_restart)
 
 keyway_test(NAME plugin_host_test
   SOURCES plugins/authenticator_chain_test.cc plugins/dist_lock_test.cc plugins/option_faults_test.cc

@@ -58,7 +58,7 @@ int32_t ToRefusalCode(int32_t code) {
 
 }  // namespace
 
-Gate::Gate(core::Node* node, const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
+Gate::Gate(core::MemberHandle* node, const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
            CallerGroups* groups, Clock* clock, MetricsRegistry* metrics)
     : node_(node),
       clock_(clock),

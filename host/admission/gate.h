@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Gate stands between the API plugins and the Node. It asks the admission plugins about each request, holds the delayed
+// Gate stands between the API plugins and the member. It asks the admission plugins about each request, holds the delayed
 // ones, and passes the costs that the kernel reports to the plugins and to the ranking.
 //
 // A request that is not delayed takes no lock and allocates nothing. One mutex guards the delayed requests, the paused
@@ -26,9 +26,9 @@
 #include "host/admission/policy_gate.h"
 #include "host/admission/ranking.h"
 #include "host/admission/request_cost.h"
+#include "kernel/api/member_handle.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/metrics.h"
-#include "kernel/core/node.h"
 #include "kernel/plugin/tables.h"
 
 namespace keyway::admission {
@@ -40,7 +40,7 @@ class Gate {
   using Administrators = std::optional<std::set<std::string, std::less<>>>;
 
   // `plugins` are started, and come with their IDs. The pointers are borrowed, and must outlive this object.
-  Gate(core::Node* node, const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
+  Gate(core::MemberHandle* node, const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
        CallerGroups* groups, Clock* clock, MetricsRegistry* metrics);
   ~Gate() { Stop(); }
   Gate(const Gate&) = delete;
@@ -48,7 +48,7 @@ class Gate {
 
   // [control] Call it before Start(), with the `client_buffer_bytes` of each API plugin.
   void FitToClientBuffer(uint64_t buffer_bytes) { queues_.FitToClientBuffer(buffer_bytes); }
-  // [control] Call it after Node::Start(). The rules that the node has loaded are in force when it returns.
+  // [control] Call it after MemberHandle::Start(). The rules that the node has loaded are in force when it returns.
   void Start();
   // [control] Call it before the API plugins stop. Requests that wait, or would have to, fail as the node is stopping.
   void Stop();
@@ -116,7 +116,7 @@ class Gate {
   // Wakes the thread if it would sleep beyond `due_ns`. The caller holds the mutex.
   void WakeBy(uint64_t due_ns);
 
-  core::Node* const node_;
+  core::MemberHandle* const node_;
   Clock* const clock_;
   PolicyGate policy_;
   std::vector<Plugin> plugins_;

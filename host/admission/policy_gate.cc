@@ -65,7 +65,7 @@ uint64_t LoadDeadline(const kw_request* maybe_request) {
 
 }  // namespace
 
-PolicyGate::PolicyGate(core::Node* node,
+PolicyGate::PolicyGate(core::MemberHandle* node,
                        const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
                        CallerGroups* groups, Clock* clock, MetricsRegistry* metrics)
     : node_(node), groups_(groups), clock_(clock) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// PolicyGate is the last step before the Node. It asks the plugins that have authorize() about each request and each watch,
+// PolicyGate is the last step before the member. It asks the plugins that have authorize() about each request and each watch,
 // and asks again about open watches. Nothing passes without an explicit KW_OK from all of them. Without such a plugin, it
 // only forwards its calls. Decisions are made before a command is proposed, so applying the log never depends on them.
 //
@@ -27,9 +27,9 @@
 #include <vector>
 
 #include "host/plugins/caller_groups.h"
+#include "kernel/api/member_handle.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/metrics.h"
-#include "kernel/core/node.h"
 #include "kernel/plugin/tables.h"
 
 namespace keyway::admission {
@@ -44,7 +44,7 @@ class PolicyGate {
   };
 
   // The pointers are borrowed, and must outlive this object. The plugins must stop before it is destroyed.
-  PolicyGate(core::Node* node, const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
+  PolicyGate(core::MemberHandle* node, const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
              CallerGroups* groups, Clock* clock, MetricsRegistry* metrics);
   ~PolicyGate() { Stop(); }
   PolicyGate(const PolicyGate&) = delete;
@@ -115,7 +115,7 @@ class PolicyGate {
   bool PauseUnconfirmedWatches(uint64_t now_ns);
   bool CheckDueWatches(uint64_t now_ns);
 
-  core::Node* const node_;
+  core::MemberHandle* const node_;
   CallerGroups* const groups_;
   Clock* const clock_;
   std::vector<Policy> policies_;

@@ -11,11 +11,13 @@ constexpr uint64_t kRecheckGraceNs = 1'000'000'000;
 
 uint64_t PolicyGate::OpenWatch(const kw_watch& arguments) {
   const kw_caller& caller = arguments.caller;
+  const uint64_t id = node_->ReserveWatchId();
   if (!has_policies() || caller.kind == KW_CALLER_INTERNAL || IsStoredRoot(caller, *GetUsers())) {
-    return node_->WatchOpen(arguments);
+    node_->WatchOpen(id, arguments);
+    return id;
   }
   const auto watch = std::make_shared<Watch>();
-  watch->id = node_->ReserveWatchId();
+  watch->id = id;
   watch->arguments = arguments;
   watch->arguments.caller.name = ToSlice(watch->name = ToView(caller.name));
   watch->address = ToView({caller.address.ptr, caller.address.len + caller.trace_bytes});
@@ -79,13 +81,13 @@ void PolicyGate::OpenDecidedWatches(const std::string& address) {
     kw_watch arguments = next.arguments;
     if (next.pause_ns == 0) arguments.credit_bytes = 0;
     // The kernel also receives a refused watch, because it delivers and records the refusal.
-    node_->WatchOpen(arguments, next.id);
+    node_->WatchOpen(next.id, arguments);
     if (next.pause_ns == 0) {
       node_->WatchPause(next.id);
       node_->WatchCredit(next.id,
                          std::min<uint64_t>(next.arguments.credit_bytes, core::kPausedWatchCredit / 2));
     }
-    if (next.is_closed) node_->WatchClose(next.id);
+    if (next.is_closed) node_->WatchClose(next.id, {});
   }
   if (line->second.empty()) held_watches_.erase(line);
 }
@@ -129,7 +131,7 @@ void PolicyGate::CloseWatch(uint64_t watch_id) {
       return;
     }
   }
-  node_->WatchClose(watch_id);
+  node_->WatchClose(watch_id, {});
 }
 
 Outcome PolicyGate::GetWatchOutcome(uint64_t watch_id) const {

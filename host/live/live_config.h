@@ -51,8 +51,8 @@ class LiveConfig : public core::SettingsHost {
   core::LiveOptions ApplySettings(const core::ClusterSettings& settings) override;
   void ApplyRules(uint32_t kind, const std::map<std::string, std::string>& rules) override;
 
-  // [control] Call it before the node starts. `listener` runs on the core thread, or inside Node::Start(), and must not
-  // block. It receives all rules of `kind` as values by name: at startup, after each change and after a snapshot.
+  // [control] Call it before the node starts. `listener` runs on the core thread, or inside MemberHandle::Start(), and
+  // must not block. It receives all rules of `kind` as values by name: at startup, after each change and after a snapshot.
   using RuleListener = std::function<void(const std::map<std::string, std::string>& rules)>;
   void SubscribeToRules(uint32_t kind, RuleListener listener) { rule_listeners_[kind] = std::move(listener); }
 

@@ -15,10 +15,10 @@
 #include <utility>
 #include <vector>
 
+#include "kernel/api/member_handle.h"
 #include "kernel/base/check.h"
 #include "kernel/base/reply_reaper.h"
 #include "kernel/config/config.h"
-#include "kernel/core/node.h"
 #include "host/data/auto_restore.h"
 #include "host/data/data_directory.h"
 #include "host/data/data_swap.h"
@@ -277,7 +277,7 @@ class Daemon {
     return failed;
   }
 
-  static bool IsEmptyNode(const core::Node& node) {
+  static bool IsEmptyNode(const core::MemberHandle& node) {
     return node.started_empty() && __atomic_load_n(&node.state()->member_id, __ATOMIC_RELAXED) == 0;
   }
 
@@ -288,7 +288,7 @@ class Daemon {
     quota_metrics_.emplace(&metrics_, &*live_);
     thread_metrics_.emplace(&metrics_, &clock_);
     RunningNode running(config_, std::move(core), *plugins, &services_, &*live_, &*restart_monitor_);
-    core::Node& node = running.node;
+    core::MemberHandle& node = *running.node;
     node.SetFailureCallback([this] { Wake(); });
     identity_gate_.Close(node.state());
     if (!options_.ignores_cluster_settings) {
@@ -342,7 +342,7 @@ class Daemon {
   }
 
   // Empties a member that has received no data, after its plugins have stopped.
-  int DiscardUnusedMember(const core::Node& node) {
+  int DiscardUnusedMember(const core::MemberHandle& node) {
     unused_->MarkEmptyNode();
     if (!unused_->DiscardEmptyNode()) return Fail(node.failure());
     Log(&logger_, KW_LOG_WARN, "unused_member_id_discarded", {});
@@ -351,7 +351,7 @@ class Daemon {
 
   // The core has stopped, and the API plugins still answer probes. `was_active`: this process has served as a member,
   // or has joined the cluster. Returns an exit code or kRestartInPlace.
-  int HandleCoreFailure(const core::Node& node, const DataSwap& swap, bool was_active) {
+  int HandleCoreFailure(const core::MemberHandle& node, const DataSwap& swap, bool was_active) {
     if (node.failure_reason() == FailureReason::kRejoining) return kRestartInPlace;
     if (!IsHandledAutomatically(node.failure_reason()) || !swap.HasDirectories()) {
       return Fail(node.failure(), node.failure_reason());
@@ -377,7 +377,7 @@ class Daemon {
     return kRestartInPlace;
   }
 
-  int RestoreFirstMember(const core::Node& node, const DataSwap& swap) {
+  int RestoreFirstMember(const core::MemberHandle& node, const DataSwap& swap) {
     Log(&logger_, KW_LOG_INFO, "restore_started", {{"files", config_.policy.start.restore_from.size()}});
     unused_->MarkEmptyNode();
     std::string fault = swap.DiscardRestore();
@@ -395,7 +395,7 @@ class Daemon {
   }
 
   // Keeps the node serving until it can stop without costing the quorum, or until [cluster] safe_stop_timeout.
-  void WaitUntilSafeToStop(core::Node* node) {
+  void WaitUntilSafeToStop(core::MemberHandle* node) {
     constexpr uint64_t kFirstLogNs = 1'000'000'000, kLogEveryNs = 10'000'000'000;
     const uint64_t timeout_ms = config_.policy.start.safe_stop_ms;
     if (timeout_ms == 0) return;
@@ -434,7 +434,7 @@ class Daemon {
     return config_.members.size() > 1 || std::ranges::count_if(config_.plugins, serves) > 1;
   }
 
-  int WaitForEnd(core::Node* node, const MemoryGuard& memory, Readiness* readiness, const DataSwap& swap) {
+  int WaitForEnd(core::MemberHandle* node, const MemoryGuard& memory, Readiness* readiness, const DataSwap& swap) {
     // A start that fails earlier, or that never makes the node a member, leaves no record in the data directory.
     bool is_recording = false;
     const auto open_recorder = [&] {
@@ -461,7 +461,7 @@ class Daemon {
 
   // Does the work that settings and reloads have left for this thread. With `notifies`, the service manager learns of
   // a reload by SIGHUP, as sd_notify(3) describes.
-  void UpdateOptions(core::Node* node, bool notifies) {
+  void UpdateOptions(core::MemberHandle* node, bool notifies) {
     const bool is_signaled = is_reload_signaled_.exchange(false);
     if (is_signaled && notifies) {
       TellServiceManager("RELOADING=1\nMONOTONIC_USEC=" + std::to_string(clock_.MonoNs() / 1000));

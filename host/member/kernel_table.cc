@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/member/kernel_table.h"
 
-#include "kernel/core/node.h"
+#include "kernel/api/member_handle.h"
 #include "host/plugins/host_services.h"
 #include "host/member/running_node.h"
 #include "host/reports/inventory_json.h"
@@ -10,7 +10,7 @@ namespace keyway {
 namespace {
 
 RunningNode& RunningNodeOf(const kw_host* host) { return *static_cast<RunningNode*>(KernelSelf(host)); }
-core::Node& NodeOf(const kw_host* host) { return RunningNodeOf(host).node; }
+core::MemberHandle& NodeOf(const kw_host* host) { return *RunningNodeOf(host).node; }
 admission::PolicyGate& PolicyOf(const kw_host* host) { return RunningNodeOf(host).gate.policy(); }
 
 void Submit(const kw_host* host, kw_request* const* requests, size_t count) noexcept {

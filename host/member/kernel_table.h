@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The table keyway.kernel/1 in front of the admission gate and its core::Node: what API plugins get from their host.
+// The table keyway.kernel/1 in front of the admission gate and its member: what API plugins get from their host.
 #pragma once
 
 #include "keyway/kernel.h"

@@ -50,11 +50,12 @@ RunningNode::RunningNode(const Config& config, core::CoreConfig core, const Plug
       time_keeper(times::ReadTimeFile(config.data_dir), core.tick_ms, services->clock, services->logger),
       vitals(services->metrics, services->clock),
       maybe_observers(MakeObservers(plugins, *services)),
-      node(std::move(core), MakeCoreDeps(config, plugins, services, live), services->clock,
-           &RealClock::ThreadCpuNs, config.listen_peer_urls),
-      gate(&node, plugins.AdmissionPlugins(), &services->authenticators.caller_groups(), services->clock,
+      node(core::MemberHandle::Create(std::move(core), MakeCoreDeps(config, plugins, services, live),
+                                      services->clock, &RealClock::ThreadCpuNs, config.listen_peer_urls)),
+      gate(node.get(), plugins.AdmissionPlugins(), &services->authenticators.caller_groups(), services->clock,
            services->metrics),
-      memory(GetMemoryBudget().limit_bytes, &node, services->clock, services->logger, services->metrics) {
+      memory(GetMemoryBudget().limit_bytes, node.get(), services->clock, services->logger,
+             services->metrics) {
   presenter.AddReportField("inventory",
                            CacheField([services] { return services->inventory_version.load(); },
                                       [services](bool) { return InventoryJson(services->ReadInventory()); }));
@@ -89,7 +90,9 @@ core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& 
       &vitals, &services->recorder, &services->connections};
   core::CoreDeps deps = CoreDepsOf(plugins, *services);
   deps.measure_store_space = MakeStoreSpaceGauge(config, plugins.PluginOptions());
-  deps.make_host = [host](const core::Kernel& kernel) { return std::make_unique<core::NodeHost>(kernel, host); };
+  deps.make_host = [host](const core::Kernel& kernel) {
+    return std::make_unique<core::NodeHost>(kernel, host);
+  };
   return deps;
 }
 
@@ -110,7 +113,7 @@ Vitals::Suspects RunningNode::ListSuspects(uint64_t now_ns) {
 }
 
 void RunningNode::Stop() {
-  node.Stop();
+  node->Stop();
   if (maybe_observers != nullptr) maybe_observers->Stop();
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// RunningNode is the kernel's Node together with the parts of the host that other threads reach. The control thread
+// RunningNode is the kernel's member together with the parts of the host that other threads reach. The control thread
 // creates and destroys it.
 #pragma once
 
@@ -15,7 +15,7 @@
 #include "host/telemetry/observers.h"
 #include "host/telemetry/vitals.h"
 #include "host/times/time_keeper.h"
-#include "kernel/core/node.h"
+#include "kernel/api/member_handle.h"
 
 namespace keyway {
 
@@ -31,7 +31,7 @@ struct RunningNode {
   times::TimeKeeper time_keeper;
   Vitals vitals;
   const std::unique_ptr<core::Observers> maybe_observers;
-  core::Node node;
+  const std::unique_ptr<core::MemberHandle> node;
   admission::Gate gate;
   MemoryGuard memory;
 

@@ -25,7 +25,7 @@ constexpr uint64_t kRefusalWarningIntervalNs = 10'000'000'000;
 
 }  // namespace
 
-MemoryGuard::MemoryGuard(uint64_t limit_bytes, core::Node* node, Clock* clock, Logger* logger,
+MemoryGuard::MemoryGuard(uint64_t limit_bytes, core::MemberHandle* node, Clock* clock, Logger* logger,
                          MetricsRegistry* metrics)
     : limit_bytes_(limit_bytes),
       node_(node),

@@ -22,17 +22,18 @@
 
 #include "host/memory/heap.h"
 #include "host/memory/memory_policy.h"
+#include "kernel/api/member_handle.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
-#include "kernel/core/node.h"
 
 namespace keyway {
 
 class MemoryGuard {
  public:
   // Starts the thread. The pointers are borrowed, and must outlive this object.
-  MemoryGuard(uint64_t limit_bytes, core::Node* node, Clock* clock, Logger* logger, MetricsRegistry* metrics);
+  MemoryGuard(uint64_t limit_bytes, core::MemberHandle* node, Clock* clock, Logger* logger,
+              MetricsRegistry* metrics);
   ~MemoryGuard();
   MemoryGuard(const MemoryGuard&) = delete;
   MemoryGuard& operator=(const MemoryGuard&) = delete;
@@ -64,7 +65,7 @@ class MemoryGuard {
   const resources::Cgroups cgroups_;
   std::atomic<uint64_t> limit_bytes_;
   std::atomic<uint64_t> usable_bytes_ = limit_bytes_.load();
-  core::Node* const node_;
+  core::MemberHandle* const node_;
   Clock* const clock_;
   Logger* const logger_;
   uint64_t *const limit_gauge_, *const reserved_gauge_, *const used_gauge_, *const pressure_gauge_,

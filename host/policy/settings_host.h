@@ -23,7 +23,7 @@ struct ReloadResult {
 };
 
 // No method may block. A `done` callback may be called at most once, on any thread, also inside the method, until the
-// Node is destroyed. If it is dropped, the request times out.
+// member is destroyed. If it is dropped, the request times out.
 class SettingsHost {
  public:
   virtual ~SettingsHost() = default;
@@ -40,11 +40,11 @@ class SettingsHost {
   virtual LiveOptions PreviewOptions(const ClusterSettings& /*settings*/) const { return {}; }
   // [core] Returns the time since 1970, by which limits expire.
   virtual uint64_t ReadWallMs() const { return 0; }
-  // [core] Reads the configuration file again. The host calls Node::RefreshSettings() before `done`.
+  // [core] Reads the configuration file again. The host calls MemberHandle::RefreshSettings() before `done`.
   virtual void Reload(std::function<void(ReloadResult)> done) = 0;
-  // [core], or [control] inside Node::Start(). Receives all settings at startup, after each change, after a snapshot was
-  // installed, and after Node::RefreshSettings(). The result is in force at once. The settings may contain names and
-  // values that this member cannot use.
+  // [core], or [control] inside MemberHandle::Start(). Receives all settings at startup, after each change, after a
+  // snapshot was installed, and after MemberHandle::RefreshSettings(). The result is in force at once. The settings may
+  // contain names and values that this member cannot use.
   virtual LiveOptions ApplySettings(const ClusterSettings& settings) = 0;
   // Receives all rules of a kind other than settings, as values by name. It is called after each change
   // of that kind, and whenever ApplySettings() is called, on the same thread.

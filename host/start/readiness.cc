@@ -28,7 +28,7 @@ Readiness::Readiness(const Config& config, const Role<kw_transport>& transport, 
       logger_(logger),
       silent_(transport, std::max(kLookEveryNs, 2'000'000 * config.election_ms)) {}
 
-void Readiness::Poll(core::Node* node) {
+void Readiness::Poll(core::MemberHandle* node) {
   if (notify_at_ns_ == 0) notify_at_ns_ = clock_->MonoNs() + kAloneMaxNs;
   const kw_node_state& state = *node->state();
   if (!is_ready_ && __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0) {

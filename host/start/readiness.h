@@ -7,10 +7,10 @@
 #include <string>
 
 #include "host/start/silent_members.h"
+#include "kernel/api/member_handle.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/log.h"
 #include "kernel/config/config.h"
-#include "kernel/core/node.h"
 #include "kernel/plugin/tables.h"
 
 namespace keyway {
@@ -22,7 +22,7 @@ class Readiness {
   Readiness(const Config& config, const Role<kw_transport>& transport, Clock* clock, Logger* logger);
 
   // Looks at the node, and reports any change.
-  void Poll(core::Node* node);
+  void Poll(core::MemberHandle* node);
   // Returns whether the node has served clients.
   bool is_ready() const { return is_ready_; }
   // Returns whether the service manager has been told that the start is complete.

@@ -21,7 +21,7 @@ void Add(const kw_member& member, std::string* names) {
 
 }  // namespace
 
-bool SilentMembers::Look(core::Node* node, uint64_t now_ns) {
+bool SilentMembers::Look(core::MemberHandle* node, uint64_t now_ns) {
   const kw_node_state& state = *node->state();
   if (__atomic_load_n(&state.leader_lost_ns, __ATOMIC_RELAXED) == 0) {
     next_look_ns_ = now_ns + look_every_ns_;

@@ -10,7 +10,7 @@
 #include <string>
 #include <utility>
 
-#include "kernel/core/node.h"
+#include "kernel/api/member_handle.h"
 #include "kernel/plugin/tables.h"
 
 namespace keyway {
@@ -39,7 +39,7 @@ class SilentMembers {
   SilentMembers& operator=(const SilentMembers&) = delete;
 
   // To be called a few times a second. Whether names() has changed.
-  bool Look(core::Node* node, uint64_t now_ns);
+  bool Look(core::MemberHandle* node, uint64_t now_ns);
   // Empty while there is a leader, or if all is well between the members.
   const Names& names() const { return names_; }
 

@@ -54,7 +54,7 @@ QuotaMetrics::~QuotaMetrics() {
   if (kw_reply* const reply = reply_.load(); reply != nullptr) reply->release(reply);
 }
 
-void QuotaMetrics::Poll(core::Node* node, uint64_t now_ns) {
+void QuotaMetrics::Poll(core::MemberHandle* node, uint64_t now_ns) {
   if (is_measuring_.load()) return;
   if (kw_reply* const reply = reply_.exchange(nullptr); reply != nullptr) {
     Publish(*reply);

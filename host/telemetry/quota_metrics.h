@@ -10,8 +10,8 @@
 #include <vector>
 
 #include "host/live/live_config.h"
+#include "kernel/api/member_handle.h"
 #include "kernel/base/metrics.h"
-#include "kernel/core/node.h"
 
 namespace keyway {
 
@@ -25,7 +25,7 @@ class QuotaMetrics {
 
   // Publishes a finished measurement, and starts the next one when it is due. While there are rules, call it a few
   // times a second.
-  void Poll(core::Node* node, uint64_t now_ns);
+  void Poll(core::MemberHandle* node, uint64_t now_ns);
   [[nodiscard]] bool has_rules() const { return has_rules_.load(); }
 
  private:

@@ -56,7 +56,7 @@ class Host {
   // Runs when a membership change that no client requested has been applied.
   virtual void OnMemberChange(const ProposalSource& /*source*/, const MemberChange& /*change*/) {}
   // Runs after a rule of this KW_RULE_ kind has changed. KW_RULE_SETTING stands for all kinds, and is also passed at
-  // startup, after a snapshot was installed, and for Node::RefreshSettings().
+  // startup, after a snapshot was installed, and for MemberHandle::RefreshSettings().
   virtual void OnRulesChanged(uint32_t /*kind*/) {}
 
   // These serve an authorized request whose row in kernel/service/verbs.cc names the host. If the host neither takes

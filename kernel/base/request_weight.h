@@ -21,7 +21,7 @@ inline constexpr uint32_t kWeightMax = 256;
 inline constexpr size_t kWeightSlot = 2;  // The index in kw_request::kernel.
 inline constexpr uintptr_t kWeightMarker = 0x6b77'7765'6967'0000;
 
-// Call this directly before Node::Submit(). A weight of 0 means the default, and one above kWeightMax is lowered.
+// Call this directly before MemberHandle::Submit(). A weight of 0 means the default, and one above kWeightMax is lowered.
 inline void SetRequestWeight(kw_request* request, uint32_t weight) {
   request->kernel[kWeightSlot] =
       kWeightMarker + (weight == 0 ? kWeightDefault : std::min(weight, kWeightMax));

@@ -32,6 +32,12 @@ Inbox::Topic FindTopic(std::string_view frame) {
 
 }  // namespace
 
+std::unique_ptr<MemberHandle> MemberHandle::Create(CoreConfig config, CoreDeps deps, Clock* clock,
+                                                   uint64_t (*thread_cpu_ns)(),
+                                                   std::vector<std::string> listen_peer_urls) {
+  return std::make_unique<Node>(std::move(config), std::move(deps), clock, thread_cpu_ns, std::move(listen_peer_urls));
+}
+
 Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu_ns)(),
            std::vector<std::string> listen_peer_urls)
     : listen_urls_(std::move(listen_peer_urls)),
@@ -202,8 +208,7 @@ void Node::Refuse(kw_request* request, Outcome outcome, std::string text) {
   inbox_.Push(new Command(std::move(refuse), InboxKind::kClientCommand));
 }
 
-uint64_t Node::WatchOpen(const kw_watch& watch, uint64_t id) {
-  if (id == 0) id = ReserveWatchId();
+void Node::WatchOpen(uint64_t id, const kw_watch& watch) {
   std::string caller(ToView(watch.caller.name)), address(AddressAndTraceOf(watch.caller)),
       key(ToView(watch.key)), end(ToView(watch.end));
   // In order with requests: a watch from now on has the writes that are submitted after it.
@@ -216,7 +221,6 @@ uint64_t Node::WatchOpen(const kw_watch& watch, uint64_t id) {
     core_->OpenWatch(id, copy);
   };
   inbox_.Push(new Command(std::move(open), InboxKind::kClientCommand));
-  return id;
 }
 
 void Node::WatchCredit(uint64_t id, uint64_t bytes) {

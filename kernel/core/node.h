@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Node: a Core with its thread and its timers. The daemon has
-// one; it is the outer face of kernel/core.
+// Node is a Core with its thread and its timers. kernel/api/member_handle.h documents its functions.
 #pragma once
 
 #include <atomic>
@@ -12,6 +11,7 @@
 #include <thread>
 #include <vector>
 
+#include "kernel/api/member_handle.h"
 #include "kernel/base/clock.h"
 #include "kernel/core/core.h"
 #include "kernel/core/incoming_frames.h"
@@ -22,58 +22,40 @@
 
 namespace keyway::core {
 
-class Node {
+class Node final : public MemberHandle {
  public:
-  // `clock` and all of `deps` outlive this; deps.executor is set by the node itself. `thread_cpu_ns`: longest_turn.h.
   Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu_ns)(),
        std::vector<std::string> listen_peer_urls);
-  // Stops if it was started.
-  ~Node();
+  ~Node() override;
 
-  // [control] Before Start(). `call` runs once on the core thread, when failed() has become true.
-  void SetFailureCallback(std::function<void()> call) { on_failure_ = std::move(call); }
-  // [control] Recovers, listens for peers, starts the threads. False with a reason; then nothing runs.
-  [[nodiscard]] bool Start(std::string* error);
-  // [control] Starts to wait until a stop would not cost the quorum. The node goes on serving, and may_stop() says when.
-  void RequestStop() {
+  void SetFailureCallback(std::function<void()> call) override { on_failure_ = std::move(call); }
+  [[nodiscard]] bool Start(std::string* error) override;
+  void RequestStop() override {
     Post([this] { core_->RequestStop(); });
   }
-  bool may_stop() const { return may_stop_.load(std::memory_order_acquire); }
-  // [control] Takes no more requests. Hands leadership over, if this node leads and somebody can take it, and
-  // waits for that for at most `timeout_ms`.
-  void HandOver(uint64_t timeout_ms);
-  // [control] Answers all requests with STOPPED, writes the engine, ends the threads. The transport must
-  // be stopped after it, API plugins before.
-  void Stop();
+  bool may_stop() const override { return may_stop_.load(std::memory_order_acquire); }
+  void HandOver(uint64_t timeout_ms) override;
+  void Stop() override;
 
-  // [any] Makes the core call Host::OnRulesChanged() again, because the configuration file was reloaded.
-  void RefreshSettings() {
+  void Submit(kw_request* const* requests, size_t count) override;
+  void Refuse(kw_request* request, Outcome outcome, std::string text) override;
+  void RefreshSettings() override {
     Post([this] { core_->RefreshSettings(); });
   }
 
-  // ---- for API plugins (behind keyway.kernel/1), [any] ----
-  void Submit(kw_request* const* requests, size_t count);
-  // Ends a request that was not submitted. The host learns of it.
-  void Refuse(kw_request* request, Outcome outcome, std::string text);
-  uint64_t ReserveWatchId() { return next_watch_id_.fetch_add(1, std::memory_order_relaxed); }
-  // `id` is a result of ReserveWatchId(), or 0 for a new one. Returns the watch's ID.
-  uint64_t WatchOpen(const kw_watch& watch, uint64_t id = 0);
-  void WatchCredit(uint64_t id, uint64_t bytes);
-  // Holds back the watch's events until it receives kPausedWatchCredit. It then catches up.
-  void WatchPause(uint64_t id);
-  void WatchProgress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx);
-  void WatchClose(uint64_t id, Outcome outcome = {});
-  const kw_node_state* state() const { return core_->state(); }
+  uint64_t ReserveWatchId() override { return next_watch_id_.fetch_add(1, std::memory_order_relaxed); }
+  void WatchOpen(uint64_t id, const kw_watch& watch) override;
+  void WatchCredit(uint64_t id, uint64_t bytes) override;
+  void WatchPause(uint64_t id) override;
+  void WatchProgress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx) override;
+  void WatchClose(uint64_t id, Outcome outcome) override;
 
-  // [any] Whether the core has stopped for a reason of its own; failure() then says why.
-  bool failed() const { return failed_.load(std::memory_order_acquire); }
-  std::string failure() const { return failed() ? core_->failure() : ""; }
-  // Valid once failed() is true, or Start() has returned false.
-  FailureReason failure_reason() const { return core_->failure_reason(); }
-  // [control] Whether the node had no member ID at Start().
-  bool started_empty() const { return started_empty_; }
-  // Valid if that reason is kRestoreNeeded.
-  const std::map<std::string, uint64_t>& initial_incarnations() const {
+  const kw_node_state* state() const override { return core_->state(); }
+  bool started_empty() const override { return started_empty_; }
+  bool failed() const override { return failed_.load(std::memory_order_acquire); }
+  std::string failure() const override { return failed() ? core_->failure() : ""; }
+  FailureReason failure_reason() const override { return core_->failure_reason(); }
+  const std::map<std::string, uint64_t>& initial_incarnations() const override {
     return core_->discovery().incarnations();
   }
 

@@ -36,7 +36,7 @@ HOST = ["policy", "plugins", "system", "common", "offline", "data", "start", "re
 # The kernel's headers that the running host may include, apart from base, config and plugin.
 KERNEL_FOR_HOST = {
     "kernel/api/view.h", "kernel/api/kernel.h",  # The running member.
-    "kernel/core/node.h", "kernel/replica/core_config.h",  # Its start, its stop and its clients' requests.
+    "kernel/api/member_handle.h", "kernel/replica/core_config.h",  # Its start, its stop and its clients' requests.
     # These constants and helpers give no access to a member.
     "kernel/auth/users.h", "kernel/core/timer.h", "kernel/raft/quorum.h", "kernel/service/cluster/rule_changes.h",
     "kernel/state/key_prefix.h", "kernel/member/membership.h",
