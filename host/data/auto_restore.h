@@ -2,7 +2,7 @@
 //
 // [cluster] restore_from. The node runs `keywayctl snapshot restore`, which reads the backup and runs `keywayd --restore`.
 // That process finds the incarnations of the initial members in its environment, and so creates exactly the cluster that
-// the members have agreed on (replica/discovery.h).
+// the members have agreed on (kernel/replica/membership/discovery.h).
 #pragma once
 
 #include <cstdint>

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Host is the kernel's only interface to the code around it, which is in host/. The kernel reports what happens, and
+// Host is the kernel's main interface to the code around it, which is in host/. The kernel reports what happens, and
 // passes on the requests that need no replicated logic of their own. Every function has a default, so the kernel also
-// runs without a host.
+// runs without a host. The kernel also calls CoreDeps::measure_store_space, the host's subclasses of ReadTask, and the
+// callbacks that it receives through kernel/api.
 //
 // Members can have different hosts, so applying a command must never depend on one. A host changes the replicated state
-// only by proposing commands through the Service that it was created with.
+// only by proposing commands through the Kernel that it was created with.
 //
 // The core thread calls all functions, so they must not block. Core::Recover() calls OnRulesChanged() before that
 // thread starts.
@@ -51,7 +52,7 @@ class Host {
   virtual void OnTurnEnd(bool /*is_last*/) {}
   // Runs when the revision has changed, before any client can know it.
   virtual void OnRevision(int64_t /*revision*/) {}
-  // Runs when a quorum has confirmed a call of Raft::ReadIndex(). The host must ignore the contexts of other callers.
+  // Runs when a quorum has confirmed Kernel::RequestReadIndex(). The host must ignore the contexts of other callers.
   virtual void OnReadIndex(uint64_t /*context*/, uint64_t /*index*/) {}
   // Runs when a membership change that no client requested has been applied.
   virtual void OnMemberChange(const ProposalSource& /*source*/, const MemberChange& /*change*/) {}

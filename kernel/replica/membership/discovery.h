@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Discovery is the requesting side of [cluster] state = "auto". The members' side is service/join_requests.h, and the
-// reasons are in docs/adr/0027.
+// Discovery is the requesting side of [cluster] state = "auto". The members' side is
+// kernel/service/cluster/join_requests.h, and the reasons are in docs/adr/0027.
 //
 // An empty node polls all other nodes in its [cluster.members], and the leader if a reply names one.
 //

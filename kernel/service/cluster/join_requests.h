@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// JoinRequests is the members' side of [cluster] state = "auto". The requesting side is replica/discovery.h. It
-// also answers the probes of other members (replica/cluster_probe.h).
+// JoinRequests is the members' side of [cluster] state = "auto". The requesting side is
+// kernel/replica/membership/discovery.h. JoinRequests also answers the probes of other members
+// (kernel/replica/membership/cluster_probe.h).
 //
 // Every member answers that the cluster exists. The leader also admits an empty node as a learner, after it has removed
 // any unreachable member with the same name or peer URL. It does so only if
