@@ -84,6 +84,10 @@ keyway_test(NAME host_test
           telemetry/directory_probe_test.cc restart/restart_schedule_test.cc member/wakeup_probe_test.cc
           ../kernel/api/kernel_test.cc
   LIBS keyway_memory keyway_policy keyway_reports)
+# These tests use a fake member, and link none of the kernel's replicated logic.
+keyway_test(NAME gates_test
+  SOURCES admission/gate_test.cc admission/policy_gate_test.cc memory/memory_guard_test.cc
+  LIBS keyway_admission keyway_memory)
 keyway_test(NAME last_words_test SOURCES system/last_words_test.cc system/last_words.cc LIBS keyway_plugin_host)
 if(TARGET last_words_test)
   set_target_properties(last_words_test PROPERTIES UNITY_BUILD OFF)  # It replaces the program's operator new.
