@@ -43,8 +43,11 @@ KERNEL_FOR_HOST = {
 }
 # host/offline uses the kernel's internals on a stopped member. Other folders see only this header of it.
 OFFLINE_ENTRY = "host/offline/offline.h"
-# The headers above include others, so the running host must not name the ways to writable state either.
-INTERNALS = re.compile(r"\b(Core|Service|Self|State)([*&>]|::| \w)|\bconst_cast<\s*(\w+::)*[A-Z]|\.work\(\)")
+# The most headers of the kernel, apart from base, config and plugin, that the running host may reach, directly or not.
+REACHED_HEADERS_MAX = 60
+KERNEL_LOGIC = re.compile(r"kernel/(?!base/|config/|plugin/)")
+# The view returns constant objects, and the running host must not make them writable.
+INTERNALS = re.compile(r"\bconst_cast<\s*(\w+::)*[A-Z]|\.work\(\)")
 # A method of the view is const, and so is the target of a pointer or reference that it returns.
 WRITABLE = re.compile(r"^  (?!const )[\w:<>]+[*&] \w+\(|^  (?!explicit )\w[^(;]*\((?![^;{]*\) const\b)", re.M)
 NO_CODE = re.compile(r'//.*|\[\[nodiscard\]\] |"(\\.|[^"\\\n])*"')
@@ -97,6 +100,29 @@ def check_boundary(path, text):
     code = NO_CODE.sub("", text)
     return [f"{path}:{len(code[:match.end()].splitlines())}: {match.group().strip()}: {reason}. "
             "Add an operation to kernel/api/kernel.h" for match in pattern.finditer(code)]
+
+
+def trace_includes(includes):
+    """Returns a shortest include chain for each file that the running host reaches, the nearest files first."""
+    chains = {path: [path] for path in includes if is_running_host(path)}
+    queue = list(chains)
+    for path in queue:
+        for name in includes[path]:
+            if name in includes and name not in chains:
+                chains[name] = [*chains[path], name]
+                queue.append(name)
+    return chains
+
+
+def check_reach(includes):
+    """Returns the faults if the running host reaches too many kernel headers. `includes` has each file's includes."""
+    chains = [chain for path, chain in trace_includes(includes).items() if KERNEL_LOGIC.match(path)]
+    if len(chains) <= REACHED_HEADERS_MAX:
+        return []
+    # The deepest chains are listed, because one new include usually brings in the headers below it.
+    return [f"the running host reaches {len(chains)} kernel headers, and the limit is {REACHED_HEADERS_MAX}. "
+            "Remove an include, or declare the class instead. These are the longest include chains:",
+            *("  " + " -> ".join(chain) for chain in chains[REACHED_HEADERS_MAX:])]
 
 
 def check_kernel(path, form, name):
@@ -152,7 +178,7 @@ def check_host(path, form, name):
     if name.startswith("host/") and HOST.index(name.split("/")[1]) > HOST.index(own):
         return f"host/{own} may not include a higher layer"
     if is_running_host(path):
-        if re.match(r"kernel/(?!base/|config/|plugin/)", name) and name not in KERNEL_FOR_HOST:
+        if KERNEL_LOGIC.match(name) and name not in KERNEL_FOR_HOST:
             return "the running host reaches the kernel through kernel/api"
         if name.startswith("host/offline/") and name != OFFLINE_ENTRY:
             return f"offline work has one entry, {OFFLINE_ENTRY}"
@@ -208,20 +234,21 @@ def resolve(root, name):
 def main():
     root = pathlib.Path(sys.argv[1])
     faults = []
-    files = 0
+    includes = {}
     for top, check in CHECKS.items():
         for file in sorted((root / top).rglob("*")):
             if file.suffix not in SUFFIXES or not file.is_file():
                 continue
             path = file.relative_to(root).as_posix()
             text = file.read_text(errors="replace")
-            files += 1
+            includes[path] = [match.group(2) for match in INCLUDE.finditer(text)]
             faults += check_boundary(path, text)
             for match in INCLUDE.finditer(text):
                 reason = check(path, match.group(1), resolve(root, match.group(2)))
                 if reason:
                     line = text.count("\n", 0, match.start(2)) + 1
                     faults.append(f"{path}:{line}: {match.group(2)}: {reason}")
+    faults += check_reach(includes)
     # The check itself must be able to fail.
     probes = [check_kernel("kernel/raft/x.h", '"', "kernel/core/core.h"),
               check_kernel("kernel/replica/x.h", '"', "kernel/service/answer.h"),
@@ -242,7 +269,8 @@ def main():
               check_host("host/data/x.cc", '"', "host/offline/state_import.h"),
               check_host(OFFLINE_ENTRY, '"', "kernel/core/core.h"),
               check_kernel("kernel/service/x.cc", '"', "kernel/api/kernel.h"),
-              check_boundary("host/member/x.cc", "void Tick(core::Service* service);"),
+              check_host("host/member/x.cc", '"', "kernel/core/node.h"),
+              check_reach({**includes, "kernel/api/view.h": ["kernel/service/service.h"]}),
               check_boundary("host/member/x.cc", "const_cast<raft::Raft&>(kernel.raft()).Campaign();"),
               check_boundary("kernel/api/view.h", "  raft::Raft& raft() const;"),
               check_boundary("kernel/api/view.h", "  void Compact(int64_t revision);"),
@@ -252,11 +280,12 @@ def main():
               check_lib("lib/backup/x.cc", '"', "tools/ctl/client/client.h"),
               check_sdk("sdk/cpp/x.hpp", '"', resolve(root, "keyway/etcd_file.hpp")),
               check_sdk("sdk/validator/x.cc", '"', "kernel/base/bytes.h")]
-    if not all(probes) or files < 20:
+    if not all(probes) or len(includes) < 20:
         sys.exit("the check does not work: a planted fault was not found")
     if faults:
         sys.exit("\n".join(faults))
-    print(f"{files} files keep to the arrows")
+    reached = sum(1 for path in trace_includes(includes) if KERNEL_LOGIC.match(path))
+    print(f"{len(includes)} files keep to the arrows, and the running host reaches {reached} kernel headers")
 
 
 main()
