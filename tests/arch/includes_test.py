@@ -127,6 +127,8 @@ def check_reach(includes):
 
 def check_kernel(path, form, name):
     folder = path.split("/")[1]
+    if ".." in name.split("/"):
+        return "name the header by its path from the repository's root"
     if name.startswith("kernel/"):
         target = name.split("/")[1]
         if target != folder and target not in KERNEL[folder]:
@@ -171,7 +173,7 @@ def check_tool(path, form, name):
 
 def check_host(path, form, name):
     own = path.split("/")[1]
-    if ".." in name.split("/"):
+    if ".." in name.split("/") or (form == '"' and "/" not in name):
         return "name the header by its path from the repository's root"
     if name.startswith(("plugins/", "tools/")):
         return "the host includes neither a plugin nor a program"
@@ -276,6 +278,8 @@ def main():
               check_boundary("kernel/api/view.h", "  void Compact(int64_t revision);"),
               check_boundary("kernel/api/view.h", "  [[nodiscard]] bool Compact(int64_t revision);"),
               check_host("host/member/x.cc", '"', "../offline/state_import.h"),
+              check_host(OFFLINE_ENTRY, '"', "offline_recovery.h"),
+              check_kernel("kernel/api/view.h", '"', "kernel/api/../service/service.h"),
               check_tool("tools/daemon/x.cc", '"', "kernel/raft/raft.h"),
               check_lib("lib/backup/x.cc", '"', "tools/ctl/client/client.h"),
               check_sdk("sdk/cpp/x.hpp", '"', resolve(root, "keyway/etcd_file.hpp")),

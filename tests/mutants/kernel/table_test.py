@@ -37,6 +37,22 @@ class Table(unittest.TestCase):
         switches = set(re.findall(r"mutant::(k\w+)", code))
         self.assertEqual(switches, set(NAMES), f"mutant.h and patches/ must name the same mutants. {GUIDE}")
 
+    def test_a_hunk_keeps_the_names_and_numbers_of_the_lines_that_it_replaces(self) -> None:
+        """This finds most hunks whose `-` lines were refreshed without their `+` lines."""
+        for patch in (FOLDER / "patches").glob("*.patch"):
+            for hunk in apply_patches.parse_patch(patch.name, patch.read_text()):
+                old, new = (
+                    {
+                        word
+                        for line in hunk.lines
+                        if line[0] == sign
+                        for word in re.findall(r"\w+|[<>=!]=", line)
+                    }
+                    for sign in "-+"
+                )
+                # A switch may replace `false`, or change a local constant.
+                self.assertEqual(old - new - {"const", "false"}, set(), f"{hunk.origin}. {GUIDE}")
+
     def test_the_product_has_no_switch(self) -> None:
         with_switch = [
             str(path.relative_to(ROOT))
