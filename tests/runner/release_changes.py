@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-# The next three lists are pathspecs of git. The steps of the check rewrite these files.
+# The next four lists are pathspecs of git. The steps of the check rewrite these files.
 RESULTS = (
     "docs/stability.md",
     "docs/reference/client-matrix.md",
@@ -16,12 +16,22 @@ RESULTS = (
     "tests/upstream/records",
 )
 # A change of these files outdates the result of a step.
-SOURCES = (".", ":!*.md", *(f":!{path}" for path in RESULTS))
+SOURCES_AND_MANUAL = (".", *(f":!{path}" for path in RESULTS))
+SOURCES = (*SOURCES_AND_MANUAL, ":!*.md")
 # These files go into the shipped binaries and packages. The SDK ships its own tests and test helpers.
 CODE_FOLDERS = ("host", "kernel", "lib", "plugins", "tools")
 TEST_CODE = ("*_test.*", "*/testing/*", "*/tests/*", "*/web_test/*", "*/fixtures/*")
 PRODUCT = (
-    *(*CODE_FOLDERS, "sdk", "packaging", "cmake", "CMakeLists.txt", "CMakePresets.json", ":!*.md"),
+    *(
+        *CODE_FOLDERS,
+        "sdk",
+        "packaging",
+        "cmake",
+        "CMakeLists.txt",
+        "CMakePresets.json",
+        "Makefile",
+        ":!*.md",
+    ),
     *(f":!{folder}/{pattern}" for folder in CODE_FOLDERS for pattern in TEST_CODE),
 )
 
@@ -37,7 +47,7 @@ PLATFORMS = {
 # The other CMake files mostly list sources. They count if the set of their libraries or compiler options changes.
 CMAKE_FILES = ("*CMakeLists.txt", "*.cmake", ":!tests", ":!packaging")
 LIBRARY_OR_OPTION = (
-    r"(find_package|find_library|pkg_check_modules)\([^)]*|\B-(-param|std=|[fmOW])[-+=,_[:alnum:]]*"
+    r"(find_package|find_library|pkg_check_modules|option)\([^)]*|\B-(-param|std=|[fmOW])[-+=,_[:alnum:]]*"
 )
 
 
@@ -63,13 +73,13 @@ def _list_libraries_and_options(root: Path, commit: str) -> set[str]:
 def _list_definitions(root: Path, commit: str, names: Sequence[str]) -> list[str]:
     """Returns these variables and rules of the Makefile, without the help text."""
     makefile = re.sub(r" ## .*", "", run_git(root, "show", f"{commit}:Makefile"))
-    return sorted(re.findall(rf"(?m)^(?:{'|'.join(names)})[ :].*(?:\n\t.*)*", makefile))
+    return sorted(re.findall(rf"(?m)^(?:{'|'.join(names)})(?:[ :].*)?$(?:\n\t.*)*", makefile))
 
 
 def has_build_changed(root: Path, commit: str, step: str) -> bool:
     """Returns whether the build for a step of PLATFORMS is configured differently than at the commit."""
     files, variables = PLATFORMS[step]
-    names = (step, "PACKAGES_BUILD", *variables)
+    names = (step, "PACKAGES_BUILD", "define compile", *variables)
     return (
         has_changed(root, commit, (*SHARED_BUILD_FILES, *files, ":!*.md"))
         or _list_definitions(root, commit, names) != _list_definitions(root, "HEAD", names)

@@ -29,10 +29,11 @@ STEPS = (
     *("test-operator", "soak", "soak-rocksdb", "sim", "sim-users", "sim-compilers", "mutants", "fuzz"),
     *("coverage", "asan", "tsan", "test-newest-libraries", "test-debian13", "image-arm64"),
 )
+STEPS_WITH_MANUAL = ("package", "test-all")  # They ship the manual, or replay its commands.
 FULL_SETTINGS = {f"KEYWAY_{name}": "1" for name in ("TEST_DISK", "ALL_RELEASES", "KUBERNETES", "KUBEADM")}
 # These variables change what a step checks. The number of jobs and the place of a ready release do not.
 SETTING = re.compile(
-    r"SECONDS|SEEDS|TIER|(CMAKE_)?ARGS|PYTEST_ADDOPTS|GTEST_FILTER|KEYWAY_(?!TEST_JOBS|RELEASE_).*"
+    r"SECONDS|SEEDS|TIER|(CMAKE_)?ARGS|PYTEST_ADDOPTS|GTEST_.*|KEYWAY_(?!TEST_JOBS|RELEASE_).*"
 )
 MARKER = "<!-- generated -->\n"
 
@@ -72,21 +73,25 @@ class ReleaseCheck:
         return {step: Record(**json.loads(file.read_text())) for step, file in files.items() if file.exists()}
 
     def list_open_steps(self) -> list[str]:
-        """Returns the steps that are not skipped, and have not passed at full length on today's sources."""
-        done = [
-            step
-            for step, record in self.read_records().items()
-            if record.result == "passed" and not record.settings and self._is_current(record)
+        """Returns the steps that have not passed at full length on today's sources, except the skipped ones.
+
+        A skipped step is open too if it was run, and did not pass.
+        """
+        records = self.read_records()
+        passed = {step for step, record in records.items() if record.result == "passed"}
+        done = {
+            step for step in passed if not records[step].settings and self._is_current(step, records[step])
+        }
+        failed = records.keys() - passed
+        return [
+            step for step in STEPS if step in failed or (step not in done and not self._explain_skip(step))
         ]
-        return [step for step in STEPS if step not in done and not self._explain_skip(step)]
 
     def run(self, steps: Sequence[str], environment: Mapping[str, str]) -> bool:
         """Continues after a failure, and returns whether all these steps have passed."""
-        self._require_committed([".", *(f":!{path}" for path in changes.RESULTS)])
-        try:
-            results = [self._run_step(step, {**FULL_SETTINGS, **environment}) for step in steps]
-        finally:
-            print(self.write_page(), flush=True)
+        self._require_committed(changes.SOURCES_AND_MANUAL)
+        results = [self._run_step(step, {**FULL_SETTINGS, **environment}) for step in steps]
+        print(self.write_page(), flush=True)
         if remaining := self.list_open_steps():
             print("Not passed at full length on the current sources:", *remaining)
         return all(results)
@@ -135,7 +140,7 @@ class ReleaseCheck:
         self._require_committed(changes.SOURCES)  # They may have changed during the previous step.
         commit = changes.run_git(self._root, "rev-parse", "--short=8", "HEAD")
         record = Record(commit, list_settings(environment))
-        if (earlier := self.read_records().get(step)) and self._is_current(earlier):
+        if (earlier := self.read_records().get(step)) and self._is_current(step, earlier):
             record.earlier_failures = earlier.earlier_failures + (earlier.result == "failed")
         self._save(step, record)
         table = self._root / "build" / "coverage" / "coverage.txt"
@@ -145,15 +150,15 @@ class ReleaseCheck:
         started = time.monotonic()
         # An empty value turns one of FULL_SETTINGS off.
         variables = {name: value for name, value in environment.items() if value or name not in FULL_SETTINGS}
-        # An inherited `make -i` would hide failures. The first word holds the one-letter flags.
-        variables["MAKEFLAGS"] = re.sub(r"^([A-Za-z]*)i", r"\1", variables.get("MAKEFLAGS", ""))
+        # An inherited flag such as `make -i` or `-n` would hide failures, so only the variables are passed on.
+        variables["MAKEFLAGS"] = "".join(variables.get("MAKEFLAGS", "").partition("-- ")[1:])
         skips = self._folder / f"{step}.skips"
         skips.write_text("")
         variables["RELEASE_CHECK_SKIPS"] = str(skips)
         status = subprocess.call(["make", "--no-print-directory", step], cwd=self._root, env=variables)
         record.result, record.seconds = "failed" if status else "passed", round(time.monotonic() - started)
         record.skipped_tests = len(skips.read_text().splitlines())
-        if record.result == "passed" and not self._is_current(record):
+        if record.result == "passed" and not self._is_current(step, record):
             record.result = "void: the sources changed during the step"
         elif step == "coverage" and table.exists():
             lines, branches = re.findall(r"[\d.]+ %", table.read_text().splitlines()[-1])
@@ -167,10 +172,12 @@ class ReleaseCheck:
         draft = self._folder / f"{step}.new"
         draft.write_text(json.dumps(dataclasses.asdict(record), indent=2) + "\n")
         draft.replace(draft.with_suffix(".json"))
+        self.write_page()  # The page must be right even if the check is killed.
 
-    def _is_current(self, record: Record) -> bool:
-        is_edited = bool(changes.list_uncommitted(self._root, changes.SOURCES))
-        return not is_edited and not changes.has_changed(self._root, record.commit, changes.SOURCES)
+    def _is_current(self, step: str, record: Record) -> bool:
+        sources = changes.SOURCES_AND_MANUAL if step in STEPS_WITH_MANUAL else changes.SOURCES
+        is_edited = bool(changes.list_uncommitted(self._root, sources))
+        return not is_edited and not changes.has_changed(self._root, record.commit, sources)
 
 
 def main() -> int:

@@ -146,6 +146,8 @@ def test_the_page_says_whether_the_product_has_changed(check, tmp_path, names, a
         ("lib/CMakeLists.txt", "add_compile_options(-march=native)", PLATFORMS),
         ("cmake/KeywayDependencies.cmake", "set(a b)", PLATFORMS),
         ("Makefile", "PACKAGES_BUILD += libz-dev", PLATFORMS),
+        ("Makefile", "define compile\n\tcmake -DCMAKE_CXX_FLAGS=-O0\nendef", PLATFORMS),
+        ("lib/CMakeLists.txt", "option(KEYWAY_UNITY unity OFF)", PLATFORMS),
         ("Makefile", "PACKAGES_ARM64 += jq", {"image-arm64"}),
         ("packaging/arm64/toolchain.cmake", "set(a -mcpu=b)", {"image-arm64"}),
         ("tests/fresh-root.sh", "true", {"test-debian13"}),
@@ -169,6 +171,7 @@ def test_an_interrupted_step_replaces_its_earlier_result(check, monkeypatch, tmp
 
     def interrupt_make(command, **options):
         if command[0] == "make":
+            assert read_rows(tmp_path)["sim"][0] == "unfinished"  # A killed check writes nothing more.
             raise KeyboardInterrupt
         return call(command, **options)
 
@@ -213,5 +216,20 @@ def test_an_edit_during_a_step_voids_it_and_ends_the_check(check, tmp_path):
     assert not check.run(["mutants"], PLAIN)
 
 
-def test_make_cannot_ignore_a_failure(check):
-    assert not check.run(["sim"], {**PLAIN, "MAKEFLAGS": "ik -- FAIL=1"})
+def test_a_failed_step_stays_open_although_it_is_usually_skipped(check):
+    assert not check.run(["soak-rocksdb"], FAILING)
+    assert set(check.list_open_steps()) == DEFAULT_STEPS | {"soak-rocksdb"}
+
+
+def test_a_change_of_the_manual_outdates_only_the_steps_that_use_it(check, tmp_path):
+    append(tmp_path, "build/skips", "")
+    assert check.run(["sim", "test-all"], PLAIN)
+    assert list_done(check) == {"sim", "test-all"}
+    append(tmp_path, "docs/install.md")
+    commit(tmp_path)
+    assert list_done(check) == {"sim"}
+
+
+@pytest.mark.parametrize("flags", ["ik", "-i", "-n", "--dry-run"])
+def test_make_cannot_ignore_a_failure(check, flags):
+    assert not check.run(["sim"], {**PLAIN, "MAKEFLAGS": f"{flags} -- FAIL=1"})
