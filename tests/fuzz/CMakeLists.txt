@@ -25,7 +25,6 @@ endfunction()
 keyway_fuzzer(http1 SOURCES plugins/api-etcd/http1/http1.cc LIBS keyway_etcd_messages keyway_etcd_descriptors)
 keyway_fuzzer(websocket SOURCES plugins/api-etcd/http1/websocket.cc LIBS OpenSSL::Crypto)
 keyway_fuzzer(protobuf SOURCES lib/etcd_codec/codec/decode.cc LIBS keyway_etcd_messages)
-target_include_directories(fuzz-protobuf PRIVATE ${CMAKE_SOURCE_DIR}/lib/etcd_codec)
 keyway_fuzzer(peer_frames SOURCES plugins/transport-tcp/wire.cc plugins/transport-tcp/compression.cc
   plugins/transport-grpc/wire.cc kernel/raft/wire.cc
   kernel/replica/peers/peer_wire.cc kernel/member/member_coding.cc kernel/state/proposal.cc kernel/base/bytes.cc kernel/base/reply.cc
@@ -40,5 +39,5 @@ keyway_fuzzer(backup_segment SOURCES lib/backup/continuous/names.cc lib/backup/c
 target_include_directories(fuzz-backup_segment PRIVATE ${CMAKE_SOURCE_DIR}/lib
   $<TARGET_PROPERTY:keyway_backup,INTERFACE_INCLUDE_DIRECTORIES>)
 foreach(name http1 websocket protobuf)
-  target_include_directories(fuzz-${name} PRIVATE ${CMAKE_SOURCE_DIR}/plugins/api-etcd)
+  target_include_directories(fuzz-${name} PRIVATE ${CMAKE_SOURCE_DIR}/plugins/api-etcd ${CMAKE_SOURCE_DIR}/lib/etcd_codec)
 endforeach()
