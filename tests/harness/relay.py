@@ -100,15 +100,15 @@ class Relay:
         queue = self._queues.get(end)
         while queue and queue[0][0] <= now:
             due, data = queue[0]
+            if not data:
+                self._drop(end)
+                return
             try:
-                sent = end.send(data) if data else 0
+                sent = end.send(data)
             except BlockingIOError:
                 return
             except OSError:
-                sent = 0
-            if sent == 0:
-                self._drop(end)
-                return
+                sent = len(data)  # This end has closed. As in TCP, what it sent before still arrives.
             queue.popleft()
             if sent < len(data):
                 queue.appendleft((due, data[sent:]))

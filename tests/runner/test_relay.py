@@ -5,6 +5,7 @@ import concurrent.futures
 import contextlib
 import os
 import statistics
+import time
 
 import pytest
 
@@ -50,3 +51,15 @@ def test_healing_drops_the_data_of_the_cut_and_accepts_new_connections(relay):
             relay.heal()
 
             assert far.recv(1) == b""
+
+
+def test_data_in_flight_arrives_although_its_sender_has_closed_and_refuses_data(relay):
+    relay.round_trip_s = 0.1
+    with connect_through(relay) as (near, far):
+        near.sendall(b"heartbeat")
+        time.sleep(0.02)  # The heartbeat reaches the closed end while the acknowledgement is on its way.
+        far.sendall(b"acknowledgement")
+        far.close()
+
+        assert near.recv(100) == b"acknowledgement"
+        assert near.recv(100) == b""
