@@ -40,7 +40,7 @@ PACKAGES_ARM64 := g++-aarch64-linux-gnu qemu-user-static python3 binutils util-l
 # The arm64 libraries of the image, which has no gRPC.
 LIBRARIES_ARM64 = $(filter-out libgrpc++-dev libgtest-dev libgmock-dev,$(filter %-dev,$(PACKAGES_BUILD)))
 PACKAGES_CLANG := clang-19
-PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-19 clang-tidy-19 shellcheck python3-venv \
+PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-19 clang-tidy-19 clang-tidy-22 shellcheck python3-venv \
 	$(if $(shell command -v cargo-clippy),,cargo rust-clippy) $(if $(shell command -v npm),,nodejs npm)
 CLANG_SUFFIX ?= -19
 WITH_CLANG := -DCMAKE_C_COMPILER=clang$(CLANG_SUFFIX) -DCMAKE_CXX_COMPILER=clang++$(CLANG_SUFFIX)

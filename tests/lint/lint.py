@@ -25,6 +25,8 @@ from harness import paths, peers  # noqa: E402
 WORK = ROOT / "build" / "lint"
 NODE_TOOLS = WORK / "node"
 CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
+# Version 22 does not run its checks on system headers, which halves the time. Not every system has it.
+CLANG_TIDY = shutil.which("clang-tidy-22") or f"clang-tidy{CLANG_VERSION}"
 # Python below tests/ counts as test code, which needs no type annotations, except for these tools.
 TOOLS_IN_TESTS = ("tests/lint/", "tests/bench/", "tests/runner/", "tests/upstream/")
 INCLUDE_FOLDERS = [
@@ -131,7 +133,7 @@ def run_clang_tidy(files: list[Path]) -> str:
     included = {header for file in files for header in list_includes(file)}
     units += [header for header in headers if header not in included]
     header_filter = "|".join(re.escape(str(file)) for file in files)
-    command: list[Word] = [f"clang-tidy{CLANG_VERSION}", "--quiet", "-p", WORK]
+    command: list[Word] = [CLANG_TIDY, "--quiet", "-p", WORK]
     command += [f"--config-file={ROOT}/.clang-tidy", f"--header-filter={header_filter}"]
     # A header has no compile command, and may borrow one from a target with other include directories.
     command += [f"--extra-arg=-I{folder}" for folder in INCLUDE_FOLDERS]
