@@ -49,7 +49,10 @@ add_executable(mutants_defects_test defects.cc ${world}/compaction_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/replica/membership/joining_test.cc ${CMAKE_SOURCE_DIR}/kernel/engine/store_writer_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/lease/lease_table_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/raft_replication_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/raft/raft_read_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/testing/cluster_harness.cc
-  ${CMAKE_SOURCE_DIR}/kernel/raft/testing/raft_invariants.cc)
+  ${CMAKE_SOURCE_DIR}/kernel/raft/testing/raft_invariants.cc ${CMAKE_SOURCE_DIR}/kernel/raft/raft_test.cc
+  ${CMAKE_SOURCE_DIR}/plugins/log-segmented/recovery_test.cc)
+set_source_files_properties(${CMAKE_SOURCE_DIR}/plugins/log-segmented/recovery_test.cc PROPERTIES
+  SKIP_UNITY_BUILD_INCLUSION ON INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/plugins/log-segmented)
 target_link_libraries(mutants_defects_test PRIVATE keyway_mutants keyway_sim keyway_raft_explorer GTest::gtest)
 set_target_properties(keyway_mutants keyway-sim-mutants mutants_defects_test PROPERTIES EXCLUDE_FROM_ALL ON)
 add_dependencies(release-tests keyway-sim-mutants mutants_defects_test)
