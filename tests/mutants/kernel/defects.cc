@@ -49,6 +49,7 @@ constexpr Defect kDefects[] = {
     {mutant::kDeletesOutOfOrder, "ManyVersions.AreCompactedAlthoughTheProcessDies"},
     {mutant::kRecordsAheadBelieved, "ManyVersions.OfOneEntryAreWrittenInBoundedCalls"},
     {mutant::kDataUnchecked, "Recovery.NeverShortensTheLogForAFlippedBit"},
+    {mutant::kTailBelieved, "RecoverySegments.WritesTheLastFlushAnewBeforeItTrustsIt"},
     {mutant::kLaneGoesOn, "StoreWriterTest.FailsEverythingAfterAFailedWrite"},
     {mutant::kAskedAtTheDoorOnly, "Users.WhatWasRevokedIsOverAtEveryMember"},
     {mutant::kWatchOutlivesRight, "Users.WhatWasRevokedIsOverAtEveryMember"},
