@@ -14,8 +14,9 @@ HIDDEN = {
 def mask(line):
     line = re.sub(r"127\.0\.0\.1:\d+", "<address>", line)
     line = re.sub(r"took( =)? \S+", "took <time>", line)
-    line = re.sub(r" *\b(?=\w*\d)[0-9a-f]{12,16}\b", " <id>", line)  # Of a member, a cluster, or a lease.
+    # Named numbers come first, because a small decimal ID also looks like a hexadecimal one.
     line = re.sub(r'("?(?:ClusterID|MemberID|RaftTerm)"? ?: ?)\d+', r"\1<number>", line)
+    line = re.sub(r" *\b(?=\w*\d)[0-9a-f]{12,16}\b", " <id>", line)  # Of a member, a cluster, or a lease.
     line = re.sub(r"remaining\(\d+s\)", "remaining(<time>)", line)
     line = re.sub(r"https?://<address>|<address>", "<address>", line)
     # etcd gives the keys of a lease in the order of a Go map: any.
