@@ -210,6 +210,29 @@ TEST_F(IndexCheckpointTest, TheCheckpointShrinksAfterDeletesAndACompaction) {
   EXPECT_LT(node_->writer.bytes(), 100u);
 }
 
+TEST_F(IndexCheckpointTest, TheEndsOfSegmentsAreASmallPartOfAnIndexWithLongKeys) {
+  config_.steps.index_segment_bytes = StepSizes().index_segment_bytes;
+  for (const size_t key_bytes : {1000U, 8000U, 50'000U}) {
+    SCOPED_TRACE(key_bytes);
+    node_ = std::make_unique<CheckpointedMember>(config_);
+    // The second half of the keys is inserted between those of the first checkpoint.
+    constexpr uint64_t kKeyCount = 200;
+    for (const uint64_t first : {0U, 1U}) {
+      for (uint64_t number = first; number < kKeyCount; number += 2) {
+        node_->Put(KeyOf(number) + std::string(key_bytes, 'x'));
+      }
+      node_->Settle();
+    }
+
+    ASSERT_NO_FATAL_FAILURE(Restart(node_->Store()));
+
+    ASSERT_EQ(node_->found.status, CheckpointStatus::kLoaded);
+    size_t end_bytes = 0;
+    for (const SegmentHeader& header : node_->found.segments) end_bytes += header.end.key.size();
+    EXPECT_LE(end_bytes, kKeyCount * key_bytes / 20);
+  }
+}
+
 TEST_F(IndexCheckpointTest, AChangedOrMissingItemLeadsToAScan) {
   const Applied applied = Fill(120);
   const MemoryStore::Tables intact = tables();

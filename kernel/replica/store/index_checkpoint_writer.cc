@@ -23,6 +23,13 @@ constexpr size_t kSegmentWork = 16;  // The cost of one more segment in a visit,
 
 uint64_t SizeInEngine(const SegmentHeader& header) { return header.body_bytes + header.end.key.size(); }
 
+// The end of each segment stays in memory. A segment behind a long key is larger, so that these copies remain a small part
+// of the index. Otherwise the first checkpoint could need more memory than the memory guard has kept free.
+size_t ChooseSegmentBytes(size_t usual_bytes, const mvcc::SegmentEnd& previous) {
+  constexpr size_t kUsualKeyBytesMax = 500, kFactorMax = 128;
+  return usual_bytes * std::clamp<size_t>(previous.key.size() / kUsualKeyBytesMax, 1, kFactorMax);
+}
+
 // The table may also hold a snapshot that is being received.
 void ClearCheckpoint(StoreBatch* batch) {
   batch->DeleteRange(kTableIndex, std::string_view("\0", 1), kStagedChunkPrefix);
@@ -167,11 +174,12 @@ size_t IndexCheckpointWriter::VisitNext() {
 // unless that range has grown too large. A small remainder is merged with the following segments.
 size_t IndexCheckpointWriter::Rewrite(const Visit& visit) {
   const StepSizes& steps = self_->config.steps;
+  const size_t segment_bytes = ChooseSegmentBytes(steps.index_segment_bytes, position_);
   mvcc::SegmentEncoder encoder(state_->mvcc->index(), position_);
   size_t work = 0;
   bool is_last = false, is_at_old_end = false;
   // A merged segment may be larger. Otherwise its remainder would be pushed through all following segments.
-  for (size_t bytes_max = steps.index_segment_bytes;; bytes_max = 2 * steps.index_segment_bytes) {
+  for (size_t bytes_max = segment_bytes;; bytes_max = 2 * segment_bytes) {
     const mvcc::SegmentEnd& old_end = segments_.front().header.end;
     const bool has_reached = encoder.AppendThrough(old_end, bytes_max);
     is_at_old_end = has_reached && !old_end.is_within_key();
@@ -179,9 +187,7 @@ size_t IndexCheckpointWriter::Rewrite(const Visit& visit) {
     is_last = old_end.is_last;
     DropFirst();
     work += kSegmentWork;
-    if (is_last || encoder.bytes().size() >= steps.index_segment_bytes / 4 ||
-        work >= steps.read_keys_per_turn)
-      break;
+    if (is_last || encoder.bytes().size() >= segment_bytes / 4 || work >= steps.read_keys_per_turn) break;
   }
   const std::string& body = encoder.bytes();
   if (body.empty() && !is_last) return work;
