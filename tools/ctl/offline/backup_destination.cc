@@ -94,23 +94,27 @@ absl::StatusOr<int64_t> QueryHighestRevision(const BackupDestination& destinatio
   });
 }
 
+absl::StatusOr<int64_t> ReadHighestManualRevision(BackupFolder* folder) {
+  int64_t highest = 0;
+  for (const BackupChain& chain : folder->chains) {
+    if (chain.kind != BackupChain::Kind::kManual) continue;
+    if (chain.is_unreadable) return chain.GetFaultStatus();
+    if (!chain.is_usable()) continue;
+    BackupFile file;
+    const continuous::ReadResult read = folder->OpenFile(chain.files.back().name, &file);
+    if (read.code == continuous::ReadResult::Code::kInvalid) continue;  // It need not be a backup at all.
+    if (!read.ok()) return ToStatus(read);
+    highest = std::max(highest, file.summary().end());
+  }
+  return highest;
+}
+
 absl::StatusOr<int64_t> QueryHighestManualRevision(const BackupDestination& destination,
                                                    std::chrono::nanoseconds timeout) {
   return RunFolderQuery(destination, timeout, [](BackupFolder* folder) -> absl::StatusOr<int64_t> {
     if (IsMissingDirectory(folder->where)) return 0;
     if (absl::Status status = folder->FindChains(); !status.ok()) return status;
-    int64_t highest = 0;
-    for (const BackupChain& chain : folder->chains) {
-      if (chain.kind != BackupChain::Kind::kManual) continue;
-      if (chain.is_unreadable) return chain.GetFaultStatus();
-      if (!chain.is_usable()) continue;
-      BackupFile file;
-      const continuous::ReadResult read = folder->OpenFile(chain.files.back().name, &file);
-      if (read.code == continuous::ReadResult::Code::kInvalid) continue;  // It need not be a backup at all.
-      if (!read.ok()) return ToStatus(read);
-      highest = std::max(highest, file.summary().end());
-    }
-    return highest;
+    return ReadHighestManualRevision(folder);
   });
 }
 

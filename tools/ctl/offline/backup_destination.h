@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Tells a restore and a recovery how far a backup destination reaches. Both run during an outage, so each query has a deadline,
-// even on a hung mount. Call them while the process has one thread.
+// even on a hung mount. The queries fork, so call them while the process has one thread.
 #pragma once
 
 #include <chrono>
@@ -9,6 +9,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "backup/read/backup_catalog.h"
 #include "backup/s3/settings.h"
 
 namespace keyway::ctl {
@@ -28,6 +29,8 @@ absl::StatusOr<int64_t> QueryHighestRevision(const BackupDestination& destinatio
 // Does the same for the files from `snapshot save`. Their names tell no revision, so it reads them.
 absl::StatusOr<int64_t> QueryHighestManualRevision(const BackupDestination& destination,
                                                    std::chrono::nanoseconds timeout);
+// Reads those files of a folder whose chains are already known. It has no deadline, and does not fork.
+absl::StatusOr<int64_t> ReadHighestManualRevision(BackupFolder* folder);
 
 // Returns the revision that a restore of the cluster would reach. Fails if that state is not of `history`, which is 0 if it is unknown.
 absl::StatusOr<int64_t> QueryRestorableRevision(const BackupDestination& destination, uint64_t cluster,

@@ -410,29 +410,46 @@ std::string CheckNeedsNoFolder(const RestoreFlags& flags) {
          (flags.files.size() == 1 ? first + " is not a folder" : "several paths were given");
 }
 
-// Returns the highest revision in the backup's folder and in the member's destination.
-int64_t FindHighestKnownRevision(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
-  const auto timeout = std::max<std::chrono::nanoseconds>(context.command_timeout, std::chrono::minutes(1));
-  int64_t highest = std::max(found->state->revision(), found->folder.FindHighestRevision());
-  const auto include = [&](const auto& query, const BackupDestination& folder) {
-    const absl::StatusOr<int64_t> revision = query(folder, timeout);
+// The highest revision that a bump must pass, and a note for each folder that could not be read.
+struct KnownRevisions {
+  int64_t highest = 0;
+  std::vector<std::string> notes;
+
+  // Returns whether the folder's revision is known.
+  bool Include(const std::string& folder, const absl::StatusOr<int64_t>& revision) {
     highest = std::max(highest, revision.value_or(0));
     if (revision.ok()) return true;
-    found->notes.push_back("the bump may be too small after an earlier restore, because the revisions in " +
-                           folder.where + " are unknown: " + MessageOf(revision.status()));
+    notes.push_back("the bump may be too small after an earlier restore, because the revisions in " + folder +
+                    " are unknown: " + MessageOf(revision.status()));
     return false;
+  }
+};
+
+// Covers the folder of a named file, and the member's destination. The process must have one thread.
+KnownRevisions QueryOtherFolders(const Context& context, const RestoreFlags& flags) {
+  const auto timeout = std::max<std::chrono::nanoseconds>(context.command_timeout, std::chrono::minutes(1));
+  KnownRevisions known;
+  const auto include = [&](const auto& query, const BackupDestination& folder) {
+    return known.Include(folder.where, query(folder, timeout));
   };
-  if (!found->is_folder) {
+  if (flags.files.size() != 1 || !IsBackupFolder(flags.files.front(), flags.s3_endpoint)) {
     // Manual backups beside a named file may be of any cluster, and may differ between the voters.
     const std::string folder = fs::path(flags.files.back()).parent_path();
     include(QueryHighestRevision, {folder.empty() ? "." : folder, S3AccessOf(flags.s3_endpoint)});
-  } else if (std::ranges::count(found->folder.chains, uint64_t{0}, &BackupChain::history) != 0) {
-    include(QueryHighestManualRevision, {flags.files.front(), S3AccessOf(flags.s3_endpoint)});
   }
   const auto configured = ReadBackupDestination(flags.config_file, flags.data_directory);
   if (configured.ok() && configured->where != flags.files.front() && include(QueryHighestRevision, *configured))
     include(QueryHighestManualRevision, *configured);
-  return highest;
+  return known;
+}
+
+// Returns the highest revision in `known`, in the backup, and in the folder that the user named.
+int64_t FindHighestKnownRevision(KnownRevisions known, FoundBackup* found) {
+  BackupFolder& folder = found->folder;
+  if (found->is_folder && std::ranges::count(folder.chains, uint64_t{0}, &BackupChain::history) != 0)
+    known.Include(folder.where, ReadHighestManualRevision(&folder));
+  found->notes.insert(found->notes.end(), known.notes.begin(), known.notes.end());
+  return std::max({known.highest, found->state->revision(), folder.FindHighestRevision()});
 }
 
 // Keeps a bump that leads at least half its size beyond `highest`, so that voters agree whether they read the folder or a copy
@@ -543,6 +560,8 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   }
   if (error.empty()) error = ChooseKeys(flags);
   if (!error.empty()) return Fail(kError, error);
+  // The progress and the checksum have threads of their own, so the queries come first.
+  const KnownRevisions known = flags.bump != 0 ? QueryOtherFolders(context, flags) : KnownRevisions();
   Progress progress;
   ProgressCallback on_progress = progress.MakeCallback();
   // The launcher logs the progress of an adoption itself, and takes this output for the cause of a failure.
@@ -566,8 +585,9 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   if (const std::string misuse = found.is_folder ? "" : CheckNeedsNoFolder(flags); !misuse.empty()) error = misuse;
   if (error.empty() && !flags.skips_log) error = CheckLog(found.state->last_file());
   if (error.empty() && flags.bump != 0)
-    error = ExtendBump(FindHighestKnownRevision(context, flags, &found), &found, &flags.bump);
+    error = ExtendBump(FindHighestKnownRevision(known, &found), &found, &flags.bump);
   if (!error.empty()) return fail(kInvalidInput);
+  progress.Hide();  // Reading the manual backups may have shown it again.
   found.PrintNotes();
   if (flags.is_dry_run) return RunDryRestore(context, flags, &found);
   Keywayd::Said said;
