@@ -185,10 +185,11 @@ void Core::OnBootstrapped(raft::InitialState log) {
 void Core::Begin(uint64_t now_ns) {
   self_.now_ns = now_ns;
   service_.BeginTurn(self_.config.steps.apply_keys_per_turn);
-  peers_.Update();
   published_.Update();
   self_.host->OnTurnEnd(/*is_last=*/false);
   if (raft_ != nullptr) BeginRaft();
+  // The transport accepts TLS connections from this call on, and needs the initial members to check their certificates.
+  peers_.Update();
 }
 
 void Core::BeginRaft() {

@@ -26,7 +26,9 @@ struct FieldLogger final : Logger {
 
 class TurnTest : public testing::Test {
  protected:
-  TurnTest() { Start(); }
+  explicit TurnTest(std::vector<InitialMember> members = {{"a", {"http://a:1"}}}) : members_(std::move(members)) {
+    Start();
+  }
   ~TurnTest() override { Stop(); }
 
   void Start() {
@@ -36,7 +38,7 @@ class TurnTest : public testing::Test {
   void Load() {
     core_.reset();
     metrics_.emplace();
-    core_.emplace(CoreConfig{.name = "a", .initial_members = {{"a", {"http://a:1"}}}},
+    core_.emplace(CoreConfig{.name = "a", .initial_members = members_},
                   CoreDeps{.store_plugin = store_.plugin().plugin,
                            .store = store_.plugin().table,
                            .log_plugin = log_.plugin().plugin,
@@ -65,6 +67,7 @@ class TurnTest : public testing::Test {
     while (Turn() || lanes_.waiting() != 0) lanes_.Run();
   }
 
+  const std::vector<InitialMember> members_;
   FieldLogger logger_;
   std::optional<MetricsRegistry> metrics_;
   MemoryStore store_;
@@ -75,6 +78,17 @@ class TurnTest : public testing::Test {
   uint64_t now_ns_ = 1'000'000'000;
   std::optional<Core> core_;
 };
+
+class NewClusterTest : public TurnTest {
+ protected:
+  NewClusterTest() : TurnTest({{"a", {"https://a:1"}}, {"b", {"https://b:1"}}, {"c", {"https://c:1"}}}) {}
+};
+
+// A transport without peers accepts a certificate for any host.
+TEST_F(NewClusterTest, TheFirstListOfPeersHasTheInitialMembers) {
+  ASSERT_FALSE(sent_.peer_counts.empty());
+  EXPECT_EQ(sent_.peer_counts.front(), 2U);
+}
 
 TEST_F(TurnTest, AFrameOfANewerPeerProtocolIsRefusedByName) {
   std::string frame;

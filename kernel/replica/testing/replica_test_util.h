@@ -40,6 +40,7 @@ class SentFrames {
       Of(plugin)->self_id = self_id;
       Of(plugin)->peers.clear();
       for (size_t i = 0; i < count; ++i) Of(plugin)->peers.push_back(peers[i].id);
+      Of(plugin)->peer_counts.push_back(count);
       return KW_OK;
     };
     table_.check_url = [](kw_plugin*, const char*, kw_error*) -> int32_t { return KW_OK; };
@@ -61,6 +62,7 @@ class SentFrames {
   std::vector<Frame> frames;
   std::vector<uint64_t> peers;  // Whom it was told to connect to,
   uint64_t self_id = 0;         // and under which name.
+  std::vector<size_t> peer_counts;  // One entry for each call of set_peers().
   std::vector<Frame> Take() { return std::exchange(frames, {}); }
 
   kw_plugin* plugin() { return &plugin_; }
