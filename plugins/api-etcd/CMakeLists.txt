@@ -36,6 +36,7 @@ if(KEYWAY_TESTS)
               tests/api_fixture.cc)
   target_include_directories(api-etcd-testing PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}
                              ${CMAKE_CURRENT_SOURCE_DIR}/tests)
+  target_include_directories(api-etcd-testing PRIVATE ${CMAKE_SOURCE_DIR})
   target_link_libraries(api-etcd-testing PUBLIC api-etcd_static GTest::gtest)
   keyway_test_code(api-etcd-testing)
   keyway_test(NAME api_etcd_test

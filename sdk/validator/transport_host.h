@@ -24,6 +24,7 @@
 #include <utility>
 #include <vector>
 
+#include "free_port.h"
 #include "host.h"
 #include "keyway/transport.h"
 #include "keyway/url.hpp"
@@ -128,24 +129,6 @@ class TestSink {
   std::vector<std::pair<uint64_t, uint32_t>> history_;
 };
 
-// A port that was free a moment ago, another one each time; 0: there is none. It lies below those that the system gives
-// to connections, or a client of any program might have it by the time it is used.
-inline uint16_t FreePort() {
-  constexpr unsigned kFirst = 10'000, kCount = 10'000;
-  static std::atomic<unsigned> next{std::random_device{}() % kCount};
-  for (unsigned i = 0; i < kCount; ++i) {
-    const auto port = static_cast<uint16_t>(kFirst + next++ % kCount);
-    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    sockaddr_in address = {};
-    address.sin_family = AF_INET;
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    address.sin_port = htons(port);
-    const bool is_free = bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof(address)) == 0;
-    close(fd);
-    if (is_free) return port;
-  }
-  return 0;
-}
 inline std::string LocalUrl(uint16_t port) { return "http://127.0.0.1:" + std::to_string(port); }
 
 // One instance through the ABI, as the host would drive it.

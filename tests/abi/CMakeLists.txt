@@ -65,3 +65,5 @@ if(TARGET storage-rocksdb)
   keyway_test(NAME abi_engines_test SOURCES engines_test.cc LIBS storage-lmdb_static storage-rocksdb_static)
   target_include_directories(abi_engines_test PRIVATE ${CMAKE_SOURCE_DIR})
 endif()
+
+keyway_test(NAME free_port_test SOURCES free_port_test.cc)

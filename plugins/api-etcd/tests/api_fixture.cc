@@ -13,9 +13,9 @@
 #include <cerrno>
 #include <chrono>
 #include <cstring>
-#include <random>
 
 #include "keyway/slice.hpp"
+#include "sdk/validator/free_port.h"
 
 extern "C" const kw_entry* kw_plugin_entry_api_etcd(void);
 
@@ -41,22 +41,7 @@ std::vector<std::string> Unframe(const std::string& body) {
   return messages;
 }
 
-// Below the ephemeral range, so that no client's own port can take it meanwhile.
-int FreePort() {
-  static std::mt19937 random{std::random_device{}()};
-  for (int i = 0; i < 1000; ++i) {
-    const auto port = static_cast<uint16_t>(20000 + random() % 12000);
-    const int fd = socket(AF_INET, SOCK_STREAM, 0);
-    sockaddr_in address = {};
-    address.sin_family = AF_INET;
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    address.sin_port = htons(port);
-    const bool is_free = bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0;
-    close(fd);
-    if (is_free) return port;
-  }
-  return 0;
-}
+int FreePort() { return transport_test::FreePort(); }
 
 int Connect(int port, const char* from) {
   const int fd = socket(AF_INET, SOCK_STREAM, 0);
