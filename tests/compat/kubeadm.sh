@@ -66,10 +66,11 @@ sandbox_image = "$PAUSE"
 restrict_oom_score_adj = true # Root may lack the right to lower it.
 END
   containerd &>/var/lib/containerd.log &
-  until [ -e /var/lib/kubelet/kubeadm-flags.env ] && [ -e /var/lib/kubelet/config.yaml ]; do sleep 0.2; done
-  . /var/lib/kubelet/kubeadm-flags.env
+  # kubeadm creates these files before it writes them.
+  until [ -s /var/lib/kubelet/kubeadm-flags.env ] && [ -s /var/lib/kubelet/config.yaml ]; do sleep 0.2; done
   # By default, the kubelet deletes unused images when the disk is 85 % full, and these nodes cannot pull them again.
   until [ -e /run/kubelet.stopped ]; do
+    . /var/lib/kubelet/kubeadm-flags.env # As in systemd's unit, each start reads the file again.
     kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf \
       --config=/var/lib/kubelet/config.yaml --cgroup-driver=cgroupfs --cgroup-root="/keyway-kubeadm/$name" \
       --eviction-hard='memory.available<1Mi' --image-gc-high-threshold=100 \

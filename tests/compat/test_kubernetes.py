@@ -72,7 +72,7 @@ def run_kubeadm(need):
 
 
 needs_kubeadm = pytest.mark.skipif(
-    "KEYWAY_KUBEADM" not in os.environ, reason="KEYWAY_KUBEADM=1 runs it, as root, after `make package`"
+    not os.environ.get("KEYWAY_KUBEADM"), reason="KEYWAY_KUBEADM=1 runs it, as root, after `make package`"
 )
 
 
@@ -100,7 +100,7 @@ def test_a_kubeadm_cluster_goes_from_etcd_to_keyway_and_back(need, monkeypatch, 
     run_kubeadm(need)
 
 
-@pytest.mark.skipif("KEYWAY_KUBERNETES" not in os.environ, reason="KEYWAY_KUBERNETES=1 builds them, for minutes")
+@pytest.mark.skipif(not os.environ.get("KEYWAY_KUBERNETES"), reason="KEYWAY_KUBERNETES=1 builds them, for minutes")
 @pytest.mark.disk
 def test_the_storage_tests_of_kubernetes_pass(need, tmp_path):
     """Each on a fresh node that is started with etcd's flags."""

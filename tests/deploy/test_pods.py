@@ -2,6 +2,7 @@
 """The image, the Helm chart and the Compose file in real containers. The tests share one Kubernetes node."""
 
 import base64
+import contextlib
 import json
 import os
 import re
@@ -42,6 +43,10 @@ def kubernetes(tmp_path_factory):
     shutil.copytree(paths.ROOT / "packaging/standard", folder / "standard")
     shutil.copy(paths.ROOT / "packaging/keyway.toml", folder)
     subprocess.run([paths.KEYWAYCTL, "dist", "build", "standard/image.toml"], cwd=folder, check=True)
+    # The node's network namespace has no route to a registry. A test that needs a missing program skips by itself.
+    for download in (peers.compose, peers.minio):
+        with contextlib.suppress(peers.Unavailable):
+            download()
     try:
         node = kube.Kubernetes(folder / "dist/keyway-0-image.tar", folder)
     except peers.Unavailable as reason:
