@@ -88,7 +88,7 @@ bool SegmentEncoder::AppendThrough(const SegmentEnd& end, size_t bytes_max) {
     index_.CopyKey(at_, &next_key_);
     if (!end.is_last && next_key_ > end.key) break;
     // A large key starts a segment, so that no segment is much larger than a record.
-    if (!bytes_.empty() && bytes_.size() + next_key_.size() >= bytes_max) return false;
+    if (!bytes_.empty() && weight() + next_key_.size() >= bytes_max) return false;
     if (!AppendKey(bytes_max)) return false;
   }
   return true;
@@ -136,6 +136,8 @@ void SegmentEncoder::AppendVersion(const Item& item, size_t index, bool starts_k
                             (has_size ? kVersionNewest : 0));
   if (starts_key) {
     const size_t shared = CountSharedBytes(key_, next_key_);
+    constexpr size_t kFreePrefixBytes = 1000;
+    prefix_weight_ += shared - std::min(shared, kFreePrefixBytes);
     at = WriteVarint(WriteVarint(at, shared), next_key_.size() - shared);
     bytes_.append(buffer, static_cast<size_t>(at - buffer)).append(next_key_, shared);
     at = buffer;

@@ -46,11 +46,13 @@ class SegmentEncoder {
   // The segment starts behind `previous`.
   SegmentEncoder(const KeyIndex& index, const SegmentEnd& previous);
 
-  // Appends the versions of all keys up to and including that of `end`, and returns true. Returns false if the segment
-  // has reached about `bytes_max` before that. It then has at least one version.
+  // Appends the versions of all keys up to and including that of `end`, and returns true. Returns false if weight()
+  // has reached about `bytes_max` before that. The segment then has at least one version.
   bool AppendThrough(const SegmentEnd& end, size_t bytes_max);
 
   const std::string& bytes() const { return bytes_; }
+  // Returns the size of bytes(), plus most of each very long prefix that it omits. Encoding must read those prefixes too.
+  size_t weight() const { return bytes_.size() + prefix_weight_; }
   size_t version_count() const { return version_count_; }
   // Returns the place of the last version in the segment.
   SegmentEnd end() const { return {key_, last_revision_}; }
@@ -65,7 +67,7 @@ class SegmentEncoder {
   Revision resume_after_;  // The first key's versions up to this one are in the segment before.
   Revision last_revision_ = SegmentEnd::kWholeKey;
   int64_t last_main_ = 0, last_lease_ = 0;
-  size_t version_count_ = 0;
+  size_t version_count_ = 0, prefix_weight_ = 0;
 };
 
 // Fills an empty index from segments, in key order and without searching.

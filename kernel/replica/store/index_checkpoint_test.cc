@@ -233,6 +233,26 @@ TEST_F(IndexCheckpointTest, TheEndsOfSegmentsAreASmallPartOfAnIndexWithLongKeys)
   }
 }
 
+// One turn encodes a whole segment, and reads each of its keys in full.
+TEST_F(IndexCheckpointTest, ASegmentHoldsFewKeysThatShareAVeryLongPrefix) {
+  config_.steps.index_segment_bytes = StepSizes().index_segment_bytes;
+  node_ = std::make_unique<CheckpointedMember>(config_);
+  constexpr size_t kKeyCount = 300, kPrefixBytes = 64 << 10, kKeyBytesPerSegmentMax = 4 << 20;
+  for (uint64_t number = 0; number < kKeyCount; ++number) {
+    node_->Put(std::string(kPrefixBytes, 'x') + KeyOf(number));
+  }
+  for (int second = 0; second < 10; ++second) {  // The pacer interrupts this much work.
+    node_->member.Pass(1000);
+    node_->Settle();
+  }
+
+  ASSERT_NO_FATAL_FAILURE(Restart(node_->Store()));
+
+  ASSERT_EQ(node_->found.status, CheckpointStatus::kLoaded);
+  EXPECT_GE(node_->found.segments.size(), kKeyCount * kPrefixBytes / kKeyBytesPerSegmentMax);
+  EXPECT_LE(node_->found.segments.size(), kKeyCount / 20);
+}
+
 TEST_F(IndexCheckpointTest, AChangedOrMissingItemLeadsToAScan) {
   const Applied applied = Fill(120);
   const MemoryStore::Tables intact = tables();

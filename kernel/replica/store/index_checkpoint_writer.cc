@@ -187,7 +187,7 @@ size_t IndexCheckpointWriter::Rewrite(const Visit& visit) {
     is_last = old_end.is_last;
     DropFirst();
     work += kSegmentWork;
-    if (is_last || encoder.bytes().size() >= segment_bytes / 4 || work >= steps.read_keys_per_turn) break;
+    if (is_last || encoder.weight() >= segment_bytes / 4 || work >= steps.read_keys_per_turn) break;
   }
   const std::string& body = encoder.bytes();
   if (body.empty() && !is_last) return work;
@@ -206,7 +206,7 @@ size_t IndexCheckpointWriter::Rewrite(const Visit& visit) {
   Append({std::move(header), visit});
   // Long keys count by their bytes.
   constexpr size_t kBytesPerVersion = 64;
-  return work + std::max(encoder.version_count(), body.size() / kBytesPerVersion);
+  return work + std::max(encoder.version_count(), encoder.weight() / kBytesPerVersion);
 }
 
 void IndexCheckpointWriter::DropFirst() {
