@@ -298,26 +298,35 @@ class TurnTimer {
   static inline std::atomic<size_t> clock_reads_ = 0;
 };
 
+// Sends `empty_count` empty JSON objects and then a watch on one stream. Returns the answer once the watch exists.
+std::string WatchAfterEmptyObjects(int port, size_t empty_count) {
+  std::string body;
+  for (size_t i = 0; i < empty_count; ++i) body += "{}";
+  body += R"({"create_request":{"key":"YQ=="}})";
+  const std::string request =
+      "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: " + std::to_string(body.size()) +
+      "\r\n\r\n" + body;
+  const int fd = Connect(port);
+  EXPECT_EQ(send(fd, request.data(), request.size(), 0), static_cast<ssize_t>(request.size()));
+  std::string answer =
+      ReadAll(fd, [](const std::string& seen) { return seen.find("\"created\":true") != std::string::npos; });
+  close(fd);
+  return answer;
+}
+
 // All that came at once was translated at once: each 16 KB of it took 25 ms.
 TEST(Greedy, AStreamOfManySmallJsonObjectsLetsOthersGoFirst) {
+  // A process loads the descriptors of a message on their first use, which takes as long as ten turns.
+  ASSERT_TRUE(WatchAfterEmptyObjects(Api().port(), 1).starts_with("HTTP/1.1 200"));
   const int port = FreePort();
   Api api(ApiOptions{{"listen", "http://127.0.0.1:" + std::to_string(port)}});
   const TurnTimer turns(api.kernel().host());
   kw_error error = {};
   error.size = sizeof error;
   ASSERT_EQ(api.Start(&error), KW_OK) << error.text;
-  std::string body;
   constexpr size_t kObjects = 100'000;
-  for (size_t i = 0; i < kObjects; ++i) body += "{}";
-  body += R"({"create_request":{"key":"YQ=="}})";
-  const std::string request =
-      "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: " + std::to_string(body.size()) +
-      "\r\n\r\n" + body;
-  const int fd = Connect(port);
 
-  ASSERT_EQ(send(fd, request.data(), request.size(), 0), static_cast<ssize_t>(request.size()));
-  const std::string answer =
-      ReadAll(fd, [](const std::string& seen) { return seen.find("\"created\":true") != std::string::npos; });
+  const std::string answer = WatchAfterEmptyObjects(port, kObjects);
 
   EXPECT_TRUE(answer.starts_with("HTTP/1.1 200")) << answer;
   // A turn translates its share and leaves one more object to the translation thread. A busy machine only adds turns.
@@ -326,7 +335,6 @@ TEST(Greedy, AStreamOfManySmallJsonObjectsLetsOthersGoFirst) {
   if (IsTimedRun()) {
     EXPECT_LT(turns.longest_ns() * 40, turns.all_ns());
   }
-  close(fd);
 }
 
 }  // namespace
