@@ -20,8 +20,9 @@ def relay():
 
 
 def test_a_round_trip_takes_the_configured_time(relay, stopwatch):
+    count = 50 if stopwatch.is_timed else 5  # A busy period of 0.1 s moves the median of five.
     with time_round_trips([relay]) as durations_s:
-        wait_until("five round trips", lambda: len(durations_s) >= 5)
+        wait_until(f"{count} round trips", lambda: len(durations_s) >= count)
 
     assert min(durations_s) >= 0.003
     stopwatch.check(statistics.median(durations_s) < 0.004, durations_s)
