@@ -135,10 +135,10 @@ def test_a_page_opened_afterwards_shows_the_killed_leader_and_the_flooding_clien
     page.keyboard.press("Enter")
     expect(page).to_have_url(re.compile("from=.*&to="))
     expect(crash).to_be_visible()
-    page.get_by_label("Period").select_option("6h")
+    page.get_by_label("Period", exact=True).select_option("6h")
     expect(page).to_have_url(re.compile("last=6h$"))
     click(page, "All clients of this period", "link")
-    expect(page.get_by_label("Period")).to_have_value("6h")
+    expect(page.get_by_label("Period", exact=True)).to_have_value("6h")
     expect(find_card(page, "Users").locator("tbody tr").first).to_contain_text(FLOODER)
 
 
@@ -147,22 +147,24 @@ def test_a_period_is_dragged_typed_and_restored_from_the_url(page, cluster):
         page, cluster.one, "cluster", **{"from": "2020-01-01T00:00:00Z", "to": "2020-01-01T10:00:00Z"}
     )
     expect(find_card(page, "Events")).to_contain_text("No election, restart, alarm or change was recorded")
-    expect(page.get_by_label("Period")).to_have_value("current")
+    expect(page.get_by_label("Period", exact=True)).to_have_value("current")
     expect(page.get_by_label("Alarms and findings")).to_be_visible()
     plot = find_card(page, "Requests").get_by_role("img")
     plot.drag_to(plot, source_position={"x": 60, "y": 40}, target_position={"x": 120, "y": 40})
     expect(page).to_have_url(re.compile("from=2020-01-01T0[1-4].*&to=2020-01-01T0[3-7]"))
 
-    page.get_by_label("Period").select_option("other")
+    page.get_by_label("Period", exact=True).select_option("other")
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("From").fill("2021-06-15T12:00")
     click(dialog, "Show")
     expect(dialog).to_contain_text("must start before it ends")
     dialog.get_by_label("To", exact=True).fill("2021-06-15T13:00")
     click(dialog, "Show")
-    expect(page.get_by_label("Period")).to_contain_text("2021-06-15 12:00:00 to 2021-06-15 13:00:00")
+    expect(page.get_by_label("Period", exact=True)).to_contain_text(
+        "2021-06-15 12:00:00 to 2021-06-15 13:00:00"
+    )
     page.go_back()
-    expect(page.get_by_label("Period")).to_contain_text("2020-01-01")
+    expect(page.get_by_label("Period", exact=True)).to_contain_text("2020-01-01")
 
 
 def test_missing_records_are_explained(page, cluster):
@@ -177,7 +179,7 @@ def test_missing_records_are_explained(page, cluster):
     page.route(
         "**/keyway/records", lambda route: route.fulfill(status=501, json={"code": 12, "message": "?"})
     )
-    page.get_by_label("Period").select_option("5m")
+    page.get_by_label("Period", exact=True).select_option("5m")
     expect(page.locator(".past .notice")).to_contain_text("keeps no record of the past")
     expect(find_card(page, "Requests")).to_be_hidden()
     expect(find_card(page, "Members")).to_be_visible()
