@@ -271,8 +271,10 @@ def test_errors_have_codes_and_words(node):
     assert "lease not found" in ctl(node, "lease", "revoke", "1234", code=1)
     ctl(node, "get", code=128)
     ctl(node, "-w", "odd", "get", "k", code=4)
-    member = json.loads(ctl(node, "-w", "json", "member", "list"))["members"][0]["ID"]
-    assert f"in hexadecimal it is {member:x}" in ctl(node, "member", "promote", str(member), code=128)
+    decimal = "9372538179322589801"
+    assert "in hexadecimal it is 8211f1d0f64f3269" in ctl(node, "member", "promote", decimal, code=128)
+    # Up to 16 decimal digits are also a hexadecimal ID, so the server gives the error.
+    assert "etcdserver: member not found" in ctl(node, "member", "promote", decimal[:16], code=1)
     node.kill()
     assert node.endpoint in ctl(node, "--dial-timeout=1s", "get", "k", code=2)
 
