@@ -49,9 +49,11 @@ def wait_for_log(node: Any, text: str) -> None:
 
 
 def wait_for_voters(*nodes: Any) -> None:
-    """Waits until exactly these nodes are the members, and each of them is a ready voter."""
+    """Waits until exactly these nodes are the members, and each is a ready voter that knows the others' URLs."""
     for node in nodes:
         wait_until(f"{node.name} is ready", lambda node=node: probe(node, "/readyz") == 200, interval=0.05)
     members = nodes[0].client.Cluster.MemberList(rpc.MemberListRequest(linearizable=True)).members
     expected = {(node.name, node.client.status().header.member_id, False) for node in nodes}
     assert {(member.name, member.ID, member.isLearner) for member in members} == expected
+    for node in nodes:
+        node.wait_published()

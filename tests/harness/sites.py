@@ -80,6 +80,9 @@ class TwoSites(Cluster):
         for node in self:
             node.wait_ready(60)
         self.wait_for_primary("east")
+        # A member that joins is listed before it publishes its client URL, by which `keywayctl site` finds it.
+        for node in self:
+            node.wait_published()
         return self
 
     def wait_for_primary(self, site: str) -> None:
