@@ -41,6 +41,13 @@ def wait_until_ready(machine):
     wait_until("the member is ready", lambda: machine.sh(probe) == "ok\n")
 
 
+def promote(machine, example_id, member, address):
+    """Returns when the member itself has applied its promotion, which may be after the command has ended."""
+    machine.run("keywayctl member promote", **RETRY, **{example_id: member})
+    own_list = f"keywayctl --endpoints={address}:2379 member list --serializable || :"
+    wait_until("the member knows that it votes", lambda: f"http://{address}:2379, false" in machine.sh(own_list))
+
+
 def follow_cluster_page(machine):
     machine.run("systemctl stop keyway")
     machine.run("rm -r /var/lib/keyway/*")
@@ -60,7 +67,7 @@ def test_a_cluster_is_started_and_its_members_are_changed(follow):
     wait_until_ready(machine)
 
     member = machine.start_other("d", "10.0.0.4", machine.run("keywayctl member add d"))
-    machine.run("keywayctl member promote", **RETRY, **{ADDED_ID: member})
+    promote(machine, ADDED_ID, member, "10.0.0.4")
     started = f"{int(member, 16):x}, started, d, http://10.0.0.4:2380, http://10.0.0.4:2379, false"
     wait_until("the new voter is listed", lambda: started in machine.sh("keywayctl member list"))
     machine.run("keywayctl member remove", **RETRY, **{ADDED_ID: member})
@@ -78,7 +85,7 @@ def test_the_packaged_node_changes_its_peer_url_and_gets_a_second_member(follow)
     machine.configure("http://127.0.0.1:2380", "http://10.0.0.1:2380")
     machine.run("systemctl restart keyway")
     member = machine.start_other("d", "10.0.0.4", machine.run("keywayctl member add d"))
-    machine.run("keywayctl member promote", **RETRY, **{ADDED_ID: member})
+    promote(machine, ADDED_ID, member, "10.0.0.4")
     assert machine.sh("keywayctl --endpoints=10.0.0.4:2379 get greeting") == "greeting\nhello\n"
 
 
@@ -104,7 +111,7 @@ def test_a_cluster_is_recovered_from_a_lost_majority(follow):
     machine.sh(machine.page.take("rm -rf").replace(STORE, "/run/test/first-b"))
     machine.page.take("systemctl enable --now keyway")  # On b, which is not a service here.
     member = machine.start_other("b", "10.0.0.2", added)
-    machine.run("keywayctl member promote", **RETRY, **{READDED_ID: member})
+    promote(machine, READDED_ID, member, "10.0.0.2")
     started, members = f"{int(member, 16):x}, started, b, http://10.0.0.2:2380", machine.page.take("keywayctl member list")
     wait_until("the new voter is listed", lambda: started in machine.sh(members))
     hashes = [line.split(", ", 1)[1] for line in machine.run("keywayctl endpoint hashkv").splitlines()]

@@ -306,6 +306,7 @@ def test_the_membership_changes_while_a_member_waits(make_etcd):
     voter = add_member(cluster, "d", via=b).start()
     promote = rpc.MemberPromoteRequest(ID=voter.member_id)
     wait_until("the promotion", lambda: b.client.Cluster.MemberPromote(promote))
+    voter.wait_ready()
     learner = add_member(cluster, "e", via=b).start()
     b.wait_published()
     learner.wait_serving()
