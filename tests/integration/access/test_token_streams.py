@@ -263,11 +263,12 @@ def test_etcdctl_resumes_its_watch_with_a_new_token(make_cluster, need, tmp_path
         try:
             lines = watcher.stdout
             assert [next(lines) for _ in range(3)] == [b"PUT\n", b"a1\n", b"1\n"]
-            for _ in range(2):  # These tokens are younger than the watcher's.
-                watch = open_watch(node, log_in(node, "root", "of root"))
+            # Each event proves that the watch has resumed. An earlier jump could expire the new token before its use.
+            for key in (b"a2", b"a3"):
+                watch = open_watch(node, log_in(node, "root", "of root"))  # Younger than the watcher's token.
                 clock.advance(3600)
                 wait_for_end(watch)
-            put(node, log_in(node, "alice", "of alice"), b"a2")
-            assert [next(lines) for _ in range(3)] == [b"PUT\n", b"a2\n", b"1\n"]
+                put(node, log_in(node, "alice", "of alice"), key)
+                assert [next(lines) for _ in range(3)] == [b"PUT\n", key + b"\n", b"1\n"]
         finally:
             watcher.kill()
