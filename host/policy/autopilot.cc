@@ -141,9 +141,10 @@ void Autopilot::TransferToPreferredVoter() {
 void Autopilot::TransferIfSlow(bool was_held_up) {
   const raft::Raft& raft = kernel_.raft();
   std::vector<SlowLeaderPolicy::Voter> voters;
+  const bool may_transfer = !raft.transferring() && !kernel_.config().keeps_slow_leader;
   for (const raft::PeerProgress& peer : raft.progress()) {
     const Member* const member = kernel_.members().Find(peer.id);
-    if (member == nullptr || peer.is_learner || raft.transferring()) continue;
+    if (member == nullptr || peer.is_learner || !may_transfer) continue;
     voters.push_back({peer.id, member->leader_priority, watch_.GetSteadyTicks(peer.id),
                       kernel_.GetPeerStatus(peer.id)});
   }

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 
+#include "host/common/environment.h"
 #include "host/common/machine_defaults.h"
 #include "host/start/client_urls.h"
 #include "kernel/base/check.h"
@@ -40,6 +41,7 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.tick_ms = static_cast<uint32_t>(config.heartbeat_ms);
   core.election_ticks =
       static_cast<uint32_t>((config.election_ms + config.heartbeat_ms - 1) / config.heartbeat_ms);
+  core.keeps_slow_leader = IsVariableTrue("KEYWAY_KEEP_SLOW_LEADER");
   core.request_bytes_max = config.request_bytes_max;
   core.txn_ops_max = config.txn_ops_max;
   core.cache_bytes = config.cache_bytes;

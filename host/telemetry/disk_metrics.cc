@@ -10,7 +10,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <cstdlib>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -18,6 +17,7 @@
 #include <thread>
 #include <utility>
 
+#include "host/common/environment.h"
 #include "host/telemetry/directory_probe.h"
 
 namespace keyway {
@@ -88,9 +88,7 @@ std::string FindVolatileMedium(const std::string& directory) {
 
 void ReportVolatileDisks(const Config& config, const std::vector<Options>& options, Logger* logger,
                          MetricsRegistry* metrics) {
-  const char* const variable = std::getenv("KEYWAY_TEMPORARY_DATA");
-  if (const std::string_view value = variable == nullptr ? "" : variable; value == "true" || value == "1")
-    return;
+  if (IsVariableTrue("KEYWAY_TEMPORARY_DATA")) return;
   for (const auto& [section, directory] : ListDataPlaces(config, options)) {
     const std::string medium = FindVolatileMedium(directory);
     if (medium.empty()) continue;

@@ -199,7 +199,7 @@ void Core::Tick() {
     marks_.Tick();
     marks_.Finish();
     damage_.Tick();
-    LeaveIfDiskStalls();
+    if (!self_.config.keeps_slow_leader) LeaveIfDiskStalls();
     peers_.Tick();
     if (farewells_.Tick()) peers_.Update();
     snapshot_sender_.Tick();

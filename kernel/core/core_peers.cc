@@ -13,7 +13,8 @@ void Core::OnPeerState(uint64_t peer, uint32_t state) {
   service_.availability.OnPeerState(peer, state);
   if (state == KW_PEER_SILENT) {
     peers_.OnSilent(peer);
-    if (raft_ != nullptr) raft_->OnPeerSilent(peer);
+    if (raft_ == nullptr || (self_.config.keeps_slow_leader && peer == raft_->leader())) return;
+    raft_->OnPeerSilent(peer);
     return;
   }
   const bool is_up = state == KW_PEER_UP;

@@ -134,6 +134,9 @@ struct CoreConfig : LiveOptions {
   std::vector<std::string> advertise_client_urls;
   uint32_t tick_ms = 100;  // One heartbeat.
   uint32_t election_ticks = 10;
+  // Turns off the rules that replace a leader which is silent, stalled on its disk or short of CPU time. Raft's election
+  // timeout and the reaction to a closed connection remain.
+  bool keeps_slow_leader = false;
   size_t cache_bytes = 64u << 20;
   size_t recent_bytes = 16u << 20;            // Of changes that watches find in memory.
   uint64_t index_checkpoint_after = 250'000;  // In records. 0 disables index checkpoints.
