@@ -17,8 +17,27 @@ if [ "$(id -u)" != 0 ]; then
   echo "  sudo apt-get install --yes --no-install-recommends ${missing[*]}"
   exit 0
 fi
+
+# Runs apt-get, and waits while another program, such as unattended-upgrades, holds one of apt's locks. apt's own option
+# DPkg::Lock::Timeout does not cover the lock of the package lists, and the exit status is the same for every failure.
+run_apt() {
+  local errors is_waiting=false deadline=$((SECONDS + 1800))
+  until errors=$(LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -qq "$@" 2>&1 >/dev/null); do
+    if [[ $errors != *"Could not get lock"* ]]; then
+      echo "$errors" >&2
+      return 1
+    elif ((SECONDS > deadline)); then
+      printf '%s\n' "$errors" "apt is still locked after 30 minutes. Run make again when that process has ended." >&2
+      exit 1
+    fi
+    $is_waiting || echo "Waiting up to 30 minutes for another package manager: $(grep -m1 "Could not get lock" <<<"$errors")"
+    is_waiting=true
+    sleep 1
+  done
+}
+
 echo "Installing ${missing[*]}"
-apt-get update -qq || echo "apt-get update failed. Continuing with the existing package lists."
+run_apt update || echo "apt-get update failed. Continuing with the existing package lists."
 available=()
 for package in "${missing[@]}"; do
   if apt-cache show "$package" >/dev/null 2>&1; then
@@ -27,4 +46,4 @@ for package in "${missing[@]}"; do
     echo "This system has no package $package. Continuing without it."
   fi
 done
-DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends "${available[@]}" >/dev/null
+run_apt install --yes --no-install-recommends "${available[@]}"

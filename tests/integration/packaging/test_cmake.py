@@ -18,7 +18,7 @@ def run(*command, **options):
 
 
 def configure(source, build, *options):
-    return run("cmake", "-S", source, "-B", build, "-G", "Ninja", *options)
+    return run("nice", "cmake", "-S", source, "-B", build, "-G", "Ninja", *options)
 
 
 def test_an_installed_tree_runs_after_a_move(make_cluster, tmp_path):
@@ -51,7 +51,7 @@ def test_fetchcontent_builds_a_plugin_without_the_libraries_of_the_server(tmp_pa
     (project / "plugin.cc").write_text("#include <keyway/abi.h>\n#include <keyway/slice.hpp>\n")
 
     configured = configure(project, project / "build", *NO_PACKAGES)
-    built = run("cmake", "--build", project / "build")
+    built = run("nice", "cmake", "--build", project / "build")
 
     assert configured.returncode == 0, configured.stderr
     assert built.returncode == 0, built.stdout
@@ -132,13 +132,41 @@ def test_the_makefile_does_not_need_apt(tmp_path):
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
+FAKE_APT = """#!/bin/sh
+echo "$2" >>calls
+[ "$2" != "$BROKEN" ] || { echo "E: Unable to fetch some archives" >&2; exit 100; }
+[ "$(grep -c "$2" calls)" -gt 1 ] || { echo "E: Could not get lock /lock. It is held by process 7" >&2; exit 100; }
+"""
+
+
+@pytest.mark.parametrize("broken", ["", "install"])
+def test_the_makefile_waits_only_for_the_locks_of_apt(tmp_path, broken):
+    programs = {"apt-get": FAKE_APT, "id": "#!/bin/sh\necho 0\n"}
+    for name in ("apt-get", "id", "apt-cache", "dpkg-query", "sleep"):
+        (tmp_path / name).write_text(programs.get(name, "#!/bin/sh\n"))
+        (tmp_path / name).chmod(0o755)
+    environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", "BROKEN": broken}
+
+    done = run(paths.ROOT / "cmake/install-packages.sh", "a-package", env=environment, cwd=tmp_path)
+
+    assert "Waiting" in done.stdout and "held by process 7" in done.stdout
+    calls = (tmp_path / "calls").read_text().split()
+    if broken:
+        assert (done.returncode, calls) == (
+            1,
+            ["update", "update", "install"],
+        ) and "Unable to fetch" in done.stderr
+    else:
+        assert (done.returncode, calls) == (0, ["update", "update", "install", "install"])
+
+
 def test_a_new_plugin_builds_with_the_installed_sdk(sdk, tmp_path):
     created = run(paths.KEYWAYCTL, "plugin", "new", "metrics", "my-metrics", "--lang", "c", cwd=tmp_path)
     assert created.returncode == 0, created.stderr
     project = tmp_path / "my-metrics"
 
     configure(project, project / "build", f"-DCMAKE_PREFIX_PATH={sdk}").check_returncode()
-    run("cmake", "--build", project / "build").check_returncode()
+    run("nice", "cmake", "--build", project / "build").check_returncode()
     checked = run(paths.KEYWAYCTL, "plugin", "check", project / "build/my-metrics.so")
 
     assert checked.returncode == 0, checked.stdout + checked.stderr
