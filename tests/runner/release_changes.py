@@ -6,8 +6,10 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+RECORDS = "tests/runner/release_records"
 # The next four lists are pathspecs of git. The steps of the check rewrite these files.
 RESULTS = (
+    RECORDS,
     "docs/stability.md",
     "docs/reference/client-matrix.md",
     "docs/reference/upstream-tests.md",

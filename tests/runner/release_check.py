@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the steps of `make release-check`, keeps a record of each, and writes the results into docs/stability.md."""
+"""Runs the steps of `make release-check`, keeps their records in the repository, and writes the results into docs/stability.md."""
 
 import argparse
 import dataclasses
@@ -26,7 +26,17 @@ STEPS = (
         "test-all",
         "test-variants",
     ),
-    *("test-operator", "soak", "soak-rocksdb", "sim", "sim-users", "sim-compilers", "mutants", "fuzz"),
+    *(
+        "lint",
+        "test-operator",
+        "soak",
+        "soak-rocksdb",
+        "sim",
+        "sim-users",
+        "sim-compilers",
+        "mutants",
+        "fuzz",
+    ),
     *("coverage", "asan", "tsan", "test-newest-libraries", "test-debian13", "image-arm64"),
 )
 STEPS_WITH_MANUAL = ("package", "test-all")  # They ship the manual, or replay its commands.
@@ -48,6 +58,10 @@ class Record:
     coverage: str = ""
     skipped_tests: int = 0  # Without the skips that CI accepts.
 
+    def is_full_run(self) -> bool:
+        """Returns whether the step ran to its end, at full length and on one commit."""
+        return not self.settings and self.result in ("passed", "failed")
+
 
 def list_settings(environment: Mapping[str, str]) -> list[str]:
     """Returns the differences from a full run. The page is published, so absolute paths are left out."""
@@ -66,32 +80,43 @@ class ReleaseCheck:
     def __init__(self, root: Path, previous_release: str) -> None:
         self._root = root
         self._previous_release = previous_release
-        self._folder = root / "build" / "release-check"
+        self._folder = root / changes.RECORDS
+        self._work_folder = root / "build" / "release-check"
 
-    def read_records(self) -> dict[str, Record]:
+    def read_records(self) -> dict[str, list[Record]]:
+        """Returns each step's latest full run, if it has one, and then its later runs in their order."""
         files = {step: self._folder / f"{step}.json" for step in STEPS}
-        return {step: Record(**json.loads(file.read_text())) for step, file in files.items() if file.exists()}
+        return {
+            step: [Record(**fields) for fields in json.loads(file.read_text())]
+            for step, file in files.items()
+            if file.exists()
+        }
 
     def list_open_steps(self) -> list[str]:
         """Returns the steps that have not passed at full length on today's sources, except the skipped ones.
 
-        A skipped step is open too if it was run, and did not pass.
+        Any step is open if its last run did not pass.
         """
         records = self.read_records()
-        passed = {step for step, record in records.items() if record.result == "passed"}
-        done = {
-            step for step in passed if not records[step].settings and self._is_current(step, records[step])
-        }
-        failed = records.keys() - passed
-        return [
-            step for step in STEPS if step in failed or (step not in done and not self._explain_skip(step))
-        ]
+
+        def is_open(step: str) -> bool:
+            runs = records.get(step, [])
+            if runs and runs[-1].result != "passed":
+                return True
+            has_passed = any(run.is_full_run() and run.result == "passed" for run in runs)
+            is_done = (
+                has_passed and self._is_current(step, runs[0]) and all(run.result == "passed" for run in runs)
+            )
+            return not is_done and not self._explain_skip(step)
+
+        return list(filter(is_open, STEPS))
 
     def run(self, steps: Sequence[str], environment: Mapping[str, str]) -> bool:
         """Continues after a failure, and returns whether all these steps have passed."""
         self._require_committed(changes.SOURCES_AND_MANUAL)
         results = [self._run_step(step, {**FULL_SETTINGS, **environment}) for step in steps]
         print(self.write_page(), flush=True)
+        print(f"Commit {changes.RECORDS} and the pages, so that another machine can resume the check.")
         if remaining := self.list_open_steps():
             print("Not passed at full length on the current sources:", *remaining)
         return all(results)
@@ -101,9 +126,12 @@ class ReleaseCheck:
         rows = [
             ["Step", "Result", "Shortened", "Product changed since", "Commit", "Minutes"],
             [*["---"] * 5, "---:"],
-            *([f"`{step}`", *self._describe_step(step, records.get(step))] for step in STEPS),
         ]
-        coverage = records["coverage"].coverage if "coverage" in records else ""
+        for step in STEPS:
+            for number, record in enumerate(records.get(step) or [None]):
+                rows.append([f"`{step}`{', repeated' if number else ''}", *self._describe_step(step, record)])
+        # The first record is that of the full run, if there is one.
+        coverage = next((run.coverage for run in records.get("coverage", []) if run.coverage), "")
         results = "".join(f"| {' | '.join(row)} |\n" for row in rows)
         results += f"\nCoverage: {coverage or 'not measured'}.\n"
         page.write_text(page.read_text().partition(MARKER)[0] + MARKER + "\n" + results)
@@ -140,9 +168,11 @@ class ReleaseCheck:
         self._require_committed(changes.SOURCES)  # They may have changed during the previous step.
         commit = changes.run_git(self._root, "rev-parse", "--short=8", "HEAD")
         record = Record(commit, list_settings(environment))
-        if (earlier := self.read_records().get(step)) and self._is_current(step, earlier):
-            record.earlier_failures = earlier.earlier_failures + (earlier.result == "failed")
-        self._save(step, record)
+        # A run that was interrupted or void has no result, so the next run takes its place.
+        earlier = [run for run in self.read_records().get(step, []) if run.result in ("passed", "failed")]
+        if earlier and self._is_current(step, earlier[-1]):
+            record.earlier_failures = earlier[-1].earlier_failures + (earlier[-1].result == "failed")
+        self._save(step, [*earlier, record])
         table = self._root / "build" / "coverage" / "coverage.txt"
         if step == "coverage":
             table.unlink(missing_ok=True)
@@ -152,7 +182,7 @@ class ReleaseCheck:
         variables = {name: value for name, value in environment.items() if value or name not in FULL_SETTINGS}
         # An inherited flag such as `make -i` or `-n` would hide failures, so only the variables are passed on.
         variables["MAKEFLAGS"] = "".join(variables.get("MAKEFLAGS", "").partition("-- ")[1:])
-        skips = self._folder / f"{step}.skips"
+        skips = self._work_folder / f"{step}.skips"
         skips.write_text("")
         variables["RELEASE_CHECK_SKIPS"] = str(skips)
         status = subprocess.call(["make", "--no-print-directory", step], cwd=self._root, env=variables)
@@ -163,14 +193,15 @@ class ReleaseCheck:
         elif step == "coverage" and table.exists():
             lines, branches = re.findall(r"[\d.]+ %", table.read_text().splitlines()[-1])
             record.coverage = f"{lines} of lines and {branches} of branches"
-        self._save(step, record)
+        self._save(step, [record] if record.is_full_run() else [*earlier, record])
         print(f"==== make {step}: {record.result}", flush=True)
         return record.result == "passed"
 
-    def _save(self, step: str, record: Record) -> None:
-        self._folder.mkdir(parents=True, exist_ok=True)
+    def _save(self, step: str, records: list[Record]) -> None:
+        for folder in (self._folder, self._work_folder):
+            folder.mkdir(parents=True, exist_ok=True)
         draft = self._folder / f"{step}.new"
-        draft.write_text(json.dumps(dataclasses.asdict(record), indent=2) + "\n")
+        draft.write_text(json.dumps([dataclasses.asdict(record) for record in records], indent=2) + "\n")
         draft.replace(draft.with_suffix(".json"))
         self.write_page()  # The page must be right even if the check is killed.
 

@@ -90,7 +90,7 @@ def test_the_files_that_the_check_rewrites_do_not_block_it(check, tmp_path):
         names = release_changes.run_git(paths.ROOT, "ls-files", pathspec).splitlines()
         assert names, pathspec
         for name in names:
-            append(tmp_path, name)
+            append(tmp_path, name, "[]\n")
     assert check.run(["sim"], PLAIN)
     assert list_done(check) == {"sim"}
 
@@ -103,7 +103,7 @@ def test_the_page_names_every_shortcoming(check, tmp_path):
     page, rows = (tmp_path / "docs/stability.md").read_text(), read_rows(tmp_path)
     assert page.startswith(f"Labels\n{MARKER}\n| Step ")
     assert rows.pop("sim") == ["passed", "no", "no"]
-    assert check.read_records()["sim"].earlier_failures == 1
+    assert check.read_records()["sim"][0].earlier_failures == 1
     assert rows.pop("fuzz") == ["failed", "no", "no"]
     assert rows.pop("coverage") == ["passed", "yes: `TIER=quick`", "no"]
     for step, (result, *_) in rows.items():
@@ -111,6 +111,53 @@ def test_the_page_names_every_shortcoming(check, tmp_path):
     assert "87.5 % of lines and 75.0 % of branches" in page
     check.run(["coverage"], FAILING)
     assert "Coverage: not measured." in check.write_page()
+
+
+def read_runs(root, step):
+    rows = re.findall(
+        rf"(?m)^\| `{step}`(.*?) \| (.*?) \| (.*?) \|", (root / "docs/stability.md").read_text()
+    )
+    return [" ".join(row).strip(", ") for row in rows]
+
+
+def test_a_full_run_stays_beside_its_repetitions(check, tmp_path):
+    check.run(["sim"], FAILING)
+    append(tmp_path, "kernel/fix.cc")
+    commit(tmp_path)
+    check.run(["sim"], {**PLAIN, "ARGS": "--seed 7"})
+    check.run(["sim"], {**PLAIN, "SECONDS": "5"})
+
+    assert read_runs(tmp_path, "sim") == [
+        "failed no",
+        "repeated passed yes: `ARGS=--seed 7`",
+        "repeated passed yes: `SECONDS=5`",
+    ]
+    assert not list_done(check)
+    check.run(["sim"], PLAIN)
+    assert read_runs(tmp_path, "sim") == ["passed no"]
+
+
+def test_only_a_repetition_that_fails_reopens_a_step(check):
+    check.run(["sim"], PLAIN)
+    check.run(["sim"], {**PLAIN, "SECONDS": "5"})
+    assert list_done(check) == {"sim"}
+    check.run(["sim"], {**FAILING, "ARGS": "--seed 7"})
+    assert not list_done(check)
+    check.run(
+        ["sim"], {**PLAIN, "ARGS": "--seed 8"}
+    )  # The sources are the same, so nothing has fixed the failure.
+    assert not list_done(check)
+
+
+def test_a_clone_resumes_the_check(check, tmp_path):
+    check.run(["sim"], PLAIN)
+    release = commit(tmp_path)
+    clone = tmp_path / "build" / "clone"
+    subprocess.run(["git", "clone", "-q", tmp_path, clone], env=PLAIN, check=True)
+
+    resumed = ReleaseCheck(clone, previous_release=release)
+    assert list_done(resumed) == {"sim"}
+    assert resumed.write_page() == check.write_page()
 
 
 def test_a_skipped_step_runs_if_it_is_named(check, tmp_path):
@@ -166,12 +213,13 @@ def test_the_rules_name_existing_files_and_variables():
         assert all(f"\n{name} " in makefile for name in variables)
 
 
-def test_an_interrupted_step_replaces_its_earlier_result(check, monkeypatch, tmp_path):
+def test_an_interrupted_step_is_open_and_keeps_its_earlier_result(check, monkeypatch, tmp_path):
     call = subprocess.call
 
     def interrupt_make(command, **options):
         if command[0] == "make":
-            assert read_rows(tmp_path)["sim"][0] == "unfinished"  # A killed check writes nothing more.
+            # A killed check writes nothing more.
+            assert read_runs(tmp_path, "sim") == ["passed no", "repeated unfinished no"]
             raise KeyboardInterrupt
         return call(command, **options)
 
