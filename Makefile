@@ -8,7 +8,7 @@ SHELL := /bin/bash
 .PHONY: help release-check packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow test-ci \
 	test-unit test-integration test-compat test-variants test-operator test-debian13 sim sim-users sim-compilers \
 	test-newest-libraries mutants bench image-arm64 bench-checks client-matrix lint format fuzz fuzz-replay asan tsan clean \
-	test-stress coverage archive test-archive soak soak-rocksdb test-upstream
+	lint-changes build-ci prepare-ci test-stress coverage archive test-archive soak soak-rocksdb test-upstream
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -73,6 +73,9 @@ build-node: ## build only the server, the default plugins and keywayctl
 build-tests:
 	$(call compile,all)
 
+build-ci:
+	$(call compile,all slow-tests)
+
 build-all: ## build the product, all tests and the benchmarks
 	$(call compile,all slow-tests release-tests)
 
@@ -135,8 +138,11 @@ test-all: test-tools build-all ## run `make test`, the slow tests, and a cluster
 test-slow: test-tools build-all ## run only what `make test-all` adds to `make test`
 	@$(RUN_TESTS) --tier slow $(ARGS) --also rocksdb-grpc-mtls
 
-test-ci: test-tools ## run `make test-slow` without the release tests, which do not fit into CI
-	$(call compile,all slow-tests)
+# CI starts this step early. Otherwise tests/run.py runs it.
+prepare-ci: test-tools
+	@cd tests && ../$(VENV)/bin/python -m runner.prepare ci
+
+test-ci: test-tools build-ci ## run `make test-slow` without the release tests, which do not fit into CI
 	@$(RUN_TESTS) --tier ci $(ARGS) --also rocksdb-grpc-mtls
 
 release-check: ## as root, run or resume everything that CI leaves out, which takes hours; STEPS='sim fuzz'
@@ -243,12 +249,20 @@ bench-checks: test-tools build-all ## run the checks of speed and latency, which
 
 ##@ Check the code with linters, fuzzers and sanitizers
 
-lint: ## run the formatters, the linters and the type checker on new files, and the architecture checks
+# $(call lint,script): runs a script of tests/lint, and the architecture checks.
+define lint
 	$(call install,$(PACKAGES_BUILD) $(PACKAGES_LINT))
 	@$(MAKE) --no-print-directory $(VENV)/.ready-lint
-	@KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/lint/lint.py $(ARGS)
+	@KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/lint/$(1)
 	@python3 tests/arch/includes_test.py .
 	@python3 tests/arch/sizes_test.py .
+endef
+
+lint: ## run the formatters, the linters and the type checker on new files, and the architecture checks
+	$(call lint,lint.py $(ARGS))
+
+lint-changes: ## run `make lint` on the files that the changes since the latest release can affect
+	$(call lint,changes.py)
 
 format: ## format the new C, C++, Python and web files
 	$(call install,$(PACKAGES_LINT))

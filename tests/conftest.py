@@ -17,14 +17,16 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
 if sys.dont_write_bytecode:  # Each parallel worker would compile all test files, so they share a cache in build/.
     sys.pycache_prefix = str(pathlib.Path(__file__).resolve().parents[1] / "build" / "pycache")
     sys.dont_write_bytecode = False
-pytest.register_assert_rewrite("harness")
+pytest.register_assert_rewrite("harness", "runner")
 
 from harness import node_reports, paths, peers  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.distribution import WITHOUT_COMPILING  # noqa: E402
 from harness.root import Root  # noqa: E402
 
-pytest_plugins = ["runner.tiers", "runner.directories", "runner.stopwatch"]
+pytest_plugins = [
+    f"runner.{name}" for name in ("tiers", "schedule", "isolation", "directories", "stopwatch", "costs")
+]
 paths.WORK.mkdir(parents=True, exist_ok=True)
 # Nodes get the same defaults on every machine: one I/O thread, a cache of 256 MiB and a client buffer of 256 MiB.
 os.environ.update(KEYWAY_CPU_LIMIT="2", KEYWAY_MEMORY_LIMIT="4GiB")
@@ -115,7 +117,7 @@ def packages():
         pytest.skip("packages are made of release builds")
     environment = {**os.environ, "DEB_BUILD_OPTIONS": "noautodbgsym"}
     environment |= {"DPKG_DEB_COMPRESSOR_TYPE": "zstd", "DPKG_DEB_COMPRESSOR_LEVEL": "1"}  # xz is slow.
-    subprocess.run(["make", "package", WITHOUT_COMPILING], cwd=paths.ROOT, check=True, env=environment)
+    subprocess.run(["nice", "make", "package", WITHOUT_COMPILING], cwd=paths.ROOT, check=True, env=environment)
     return {file.name.split("_")[0]: file for file in paths.PACKAGES.glob("*.deb")}
 
 

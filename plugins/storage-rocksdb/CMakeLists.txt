@@ -9,7 +9,7 @@ keyway_test(NAME storage_rocksdb_test DISK
 if(KEYWAY_TESTS)
   # These cases write the most data, so they run in the slow tier.
   set(large *.ADefragmentationDoesNotFillTheDisk:*.AMergeOfTablesThatNobodyReadsDoesNotFillThePageCache)
-  add_test(NAME storage_rocksdb_test_large CONFIGURATIONS Slow COMMAND storage_rocksdb_test --gtest_filter=${large}
+  keyway_add_test(NAME storage_rocksdb_test_large CONFIGURATIONS Slow COMMAND storage_rocksdb_test --gtest_filter=${large}
     --gtest_output=xml:${CMAKE_BINARY_DIR}/test-reports/storage_rocksdb_test_large.xml)
   get_test_property(storage_rocksdb_test ENVIRONMENT environment)
   set_tests_properties(storage_rocksdb_test_large PROPERTIES TIMEOUT 600 ENVIRONMENT "${environment}")

@@ -17,7 +17,7 @@ from harness.cluster import wait_until
 from harness.launcher import Launched
 from harness.strict_s3 import StrictStore
 
-pytestmark = pytest.mark.disk
+pytestmark = [pytest.mark.disk, pytest.mark.machine_network]
 CLONE_NEWNET = 0x40000000
 PATIENT = ["--dial-timeout=60s", "--command-timeout=60s"]
 DEBIAN_BUNDLE, RHEL_BUNDLE = "etc/ssl/certs/ca-certificates.crt", "etc/pki/tls/certs/ca-bundle.crt"

@@ -14,7 +14,7 @@ from old_system import OldSystem
 from harness import distribution, paths
 from harness.toolchain_root import ToolchainRoot, find_complete_archive
 
-pytestmark = pytest.mark.disk
+pytestmark = [pytest.mark.disk, pytest.mark.machine_network]
 USE_ARCHIVE = 'export PATH="$(echo "$PWD"/keyway-*-complete/bin):$PATH"\n'
 DISTRIBUTION = "dist/my-keyway-1.0.0"
 

@@ -14,7 +14,7 @@ from task_meter import FREE_BYTES_MIN, TaskMeter, choose_limit_s
 from harness import loadgen
 from harness.adoption import read_current_log, start_keyway, stop_together
 from harness.client import grpc
-from harness.cluster import Cluster, Node
+from harness.cluster import Cluster, Node, wait_settled
 
 TARGET_S_PER_GIGABYTE = 15
 VALUE_BYTES = (
@@ -31,8 +31,7 @@ def fill_etcd(cluster: Cluster, megabytes: int) -> None:
     flags += ["--count", count]
     # A disk stall can make etcd time out, so a few values may be missing.
     loadgen.Load(cluster.leader().endpoint, *flags, "--tolerate-errors").wait(4 * choose_limit_s(megabytes))
-    for node in cluster:
-        node.wait_ready(choose_limit_s(megabytes))
+    wait_settled(cluster, choose_limit_s(megabytes))
     if (revision := cluster.one.client.revision()) < 0.98 * count:
         raise RuntimeError(f"etcd has stored only {revision} of {count} values")
 

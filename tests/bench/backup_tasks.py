@@ -3,6 +3,7 @@
 
 import shutil
 
+from first_read import wait_for_first_read
 from operated_store import OperatedStore
 from servers import make_cluster
 from task_meter import TaskMeter, sum_file_bytes
@@ -59,7 +60,7 @@ def prepare_restore_command(store: OperatedStore, node: Node) -> list[object]:
 
 def verify_restored(store: OperatedStore, node: Node, meter: TaskMeter) -> None:
     start_s = meter.elapsed_s
-    node.start().wait_ready(meter.limit_s)
+    wait_for_first_read(node.launch(), meter.limit_s)
     meter.figures["first_read_s"] = meter.elapsed_s - start_s
     found = node.client.hash_kv(store.backup_revision, timeout=meter.limit_s).hash
     if found != store.backup_hash:

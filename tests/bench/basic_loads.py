@@ -6,6 +6,7 @@ import time
 from typing import Any
 
 import machine
+from first_read import wait_for_first_read
 from results import Figures
 from servers import make_cluster
 
@@ -75,10 +76,10 @@ def restart(node: Node, evicts_files: bool) -> float:
     if evicts_files:
         machine.evict_from_page_cache(node.data_dir)
     start = time.monotonic()
-    node.start()
+    node.launch()
     # A gRPC client that is refused waits before it connects again, which would count as the server's time.
     wait_until("the client port", lambda: node.connect().close() is None, timeout=300)
-    node.wait_ready(timeout=300)
+    wait_for_first_read(node, 300)
     return time.monotonic() - start
 
 
@@ -126,6 +127,6 @@ def measure_failover(server: str, kills: int) -> list[Figures]:
                 raise RuntimeError(f"keyway-loadgen failed: {report}")
             samples.append({"pause_ms": max(gap["length"] for gap in report["gaps_ms"])})
             leader.close_client()
-            leader.start().wait_ready()
+            leader.start()
             cluster.hashes_agree()
     return samples

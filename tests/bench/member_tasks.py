@@ -96,7 +96,7 @@ def measure_snapshot_transfer(store: OperatedStore, learner: Node, meter: TaskMe
 
     meter.others.append(learner)
     with meter:
-        learner.start()
+        learner.launch()
         meter.wait_for("the snapshot", has_installed)
         meter.figures["installed_s"] = meter.elapsed_s
         wait_for_catch_up(store, learner, meter)
@@ -115,7 +115,7 @@ def provide_learner(store: OperatedStore) -> Node:
         return store.learner
     store.remove_learner()
     learner = store.add_learner()
-    wait_for_catch_up(store, learner.start(), store.make_meter())
+    wait_for_catch_up(store, learner.launch(), store.make_meter())
     return learner
 
 
@@ -141,4 +141,4 @@ def measure_engine_change(store: OperatedStore, meter: TaskMeter) -> None:
         learner.stop(meter.limit_s)
         meter.run_tool(command)
         learner.sections = {"[storage]": {"plugin": f"storage-{engine}", "dir": str(new)}}
-        wait_for_catch_up(store, learner.start(), meter)
+        wait_for_catch_up(store, learner.launch(), meter)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 import adoption_task
 import backup_tasks
 import member_tasks
+from first_read import wait_for_first_read
 from kubernetes_traffic import KubernetesTraffic
 from light_traffic import VALUES_PER_MEGABYTE, LightTraffic, write_values
 from operated_store import OperatedStore, Traffic
@@ -56,7 +57,7 @@ def measure_restart(store: OperatedStore, meter: TaskMeter) -> None:
     with meter:
         member.stop(meter.limit_s)
         meter.figures["stop_s"] = meter.elapsed_s
-        member.start().wait_ready(meter.limit_s)
+        wait_for_first_read(member.launch(), meter.limit_s)
 
 
 def measure_rewind(store: OperatedStore, meter: TaskMeter) -> None:
@@ -119,7 +120,7 @@ def prepare_task(store: OperatedStore, task: Task) -> None:
     """Also repairs the effects of an earlier task that failed."""
     if not store.member.alive():
         print("  the member had exited, and is started again", flush=True)
-        store.member.start().wait_ready(store.make_meter().limit_s)
+        store.member.start(store.make_meter().limit_s)
     if not task.reuses_learner:
         store.remove_learner()
     store.warm_page_cache(store.member.data_dir)

@@ -34,8 +34,6 @@ def main() -> int:
         Cluster("keyway", 1, "recorder-off", check="off", observers=TURNED_OFF) as without_recorder,
     ):
         nodes = [cluster.one.start() for cluster in (with_recorder, without_recorder)]
-        for node in nodes:
-            node.wait_ready()
         before = [read_cpu_seconds(node) for node in nodes]
         time.sleep(seconds)
         on, off = (

@@ -24,6 +24,8 @@ from harness.doctor import wait_for_doctor
 from harness.faults import FaultyCluster, GoLoad, starve
 from harness.sites import TwoSites
 
+pytestmark = pytest.mark.elections
+
 SERVING, NOT_SERVING = b"\x08\x01", b"\x08\x02"  # These are encoded HealthCheckResponse messages.
 PUT = "/etcdserverpb.KV/Put"
 GO_CLIENT = [("client-api-version", "3.7")]
@@ -209,7 +211,7 @@ def test_a_fenced_member_harms_no_client(need: Any, label: str) -> None:
             "the failover succeeds",
             lambda: run_ctl(new, "site", "failover", "west", "--yes", code=None).returncode == 0,
         )
-        wait_for_reason(old.start(), "fenced")
+        wait_for_reason(old.launch(), "fenced")
         with GoLoad(sites) as load:
             expect_no_harm(load, new, old)
         assert old.metric('grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",[^}]*}') > 0

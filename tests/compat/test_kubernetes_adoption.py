@@ -17,9 +17,8 @@ from harness.adoption import (
     return_to_etcd,
     start_keyway,
     stop_together,
-    wait_all_ready,
 )
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.control_plane import (
     WAIT_S,
     ControlPlane,
@@ -101,7 +100,7 @@ def test_the_members_go_to_keyway_and_back_with_a_kill_at_each_step(make_cluster
                     writer.check_writes(b)
             for step in STEPS:
                 kill_at(step, log_offsets)
-            wait_all_ready(cluster)
+            wait_settled(cluster)
             writer.check_writes(a)
             cluster.hashes_agree()
 
@@ -110,6 +109,6 @@ def test_the_members_go_to_keyway_and_back_with_a_kill_at_each_step(make_cluster
             b.kill()
             return_to_etcd(cluster)
             c.kill()
-            writer.check_writes(c.start())
+            writer.check_writes(c.launch())
         assert plane.api_server.poll() is None
         print(len(writer.versions), "objects kept their revisions")

@@ -15,6 +15,8 @@ from harness.control_plane import (
 from harness.ctl import run_ctl
 from harness.sites import TwoSites
 
+pytestmark = pytest.mark.elections
+
 
 def read_cache(plane):
     """The API server answers a list with resourceVersion=0 from its watch cache."""
@@ -49,7 +51,7 @@ def test_the_watch_cache_matches_the_store_after_a_failover_that_loses_writes(ne
 
         sites.east[0].kill()
         for node in sites.west:
-            node.start()
+            node.launch()
         wait_until(
             "the failover succeeds",
             lambda: run_ctl(sites.west, "site", "failover", "west", "--yes", code=None).returncode == 0,

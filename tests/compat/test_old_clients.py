@@ -38,7 +38,7 @@ def test_authority_of_an_old_client_is_accepted(
     cluster = make_cluster(1, start=False)
     node = cluster.one
     node.more_client_urls = [f"unix://{socket}"]
-    node.start().wait_ready()
+    node.start()
     endpoint = f"http://{node.endpoint}" if scheme == "http" else f"unix://{socket}"
 
     done = subprocess.run([*command, endpoint], capture_output=True, text=True, timeout=150)

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from harness import peers, pki
-from harness.adoption import LOGS_INFO, return_to_etcd, start_keyway, stop_together, wait_all_ready
+from harness.adoption import LOGS_INFO, return_to_etcd, start_keyway, stop_together
 from harness.auth import enable_auth
 from harness.client_matrix.rows import Patroni
-from harness.cluster import Cluster, wait_until
+from harness.cluster import Cluster, wait_settled, wait_until
 from harness.control_plane import on_keyway_by_itself  # noqa: F401
 
 ELECTIONS = 6
@@ -64,7 +64,7 @@ def test_patroni_has_a_primary_after_the_adoption_and_after_the_return(
             stop_together(cluster)
             for node in cluster:
                 start_keyway(node)
-            wait_all_ready(cluster)
+            wait_settled(cluster)
             check_primary(patroni, f"on_keyway_{number}")
 
             return_to_etcd(cluster)

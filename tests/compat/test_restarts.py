@@ -113,7 +113,7 @@ def test_long_running_commands_outlive_a_rolling_restart_as_etcdctl_does(
             node.stop()
             for side in sides:
                 side.write(other, f"without-{node.name}")
-            node.start().wait_ready()
+            node.start()
         theirs, ours = (side.finish() for side in sides)
     assert ours == theirs
     assert ours["destination"] == [f"without-{nodes[-1].name}".encode(), 4]

@@ -98,12 +98,12 @@ def test_etcdctl_moves_the_leader_promotes_a_learner_and_enables_a_downgrade(on_
 
         said = [run("move-leader", f"{cluster.member_id(follower):x}")]
         assert cluster.leader().client.status().raftTerm > term
-        stopwatch.check(cluster.leader() is follower, "another election followed the transfer")
+        assert cluster.leader() is follower, "another election followed the transfer"
         learner = add_member(cluster, "d")
-        learner.start().wait_serving()
+        learner.start()
         promote = ["member", "promote", f"{learner.member_id:x}"]
         said.append(wait_until("the learner has caught up", lambda: run(*promote), interval=0.1))
-        learner.wait_ready()
+        learner.wait_settled()
         return [*said, run("downgrade", "validate", "3.6"), run("downgrade", "enable", "3.6")]
 
     assert all(on_both(do))

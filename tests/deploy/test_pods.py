@@ -18,7 +18,7 @@ from harness import kube, monitoring, paths, peers, s3
 from harness.kube_writer import Writer
 from harness.manual import read_blocks
 
-pytestmark = [pytest.mark.slow, pytest.mark.disk]
+pytestmark = [pytest.mark.slow, pytest.mark.disk, pytest.mark.machine_network]
 
 CHART = paths.ROOT / "packaging/helm/keyway"
 IMAGE = "keyway:latest"

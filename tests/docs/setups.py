@@ -4,7 +4,6 @@
 import dataclasses
 import os
 import pathlib
-import secrets
 import shutil
 import subprocess
 import tomllib
@@ -48,7 +47,7 @@ class Setup:
         self.folder, self.admin = folder, AdminMachine(folder)
         self.client_port, self.peer_port = self.admin.client_port, self.admin.peer_port
         self.probe_port = self.client_port
-        self.token = secrets.token_hex(16)
+        self.token = "token-of-the-manual"
         self.backup = self.localize(read_blocks(BACKUP_PAGE, "toml")[0])
         urls = {name: f"{self.scheme}://127.0.0.{i}:{self.peer_port}" for i, name in enumerate("abcd", 1)}
         self.all_hosts = [

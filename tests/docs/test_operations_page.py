@@ -3,7 +3,6 @@
 
 import json
 import re
-import secrets
 import subprocess
 
 from harness.cluster import wait_until
@@ -20,7 +19,7 @@ ADDED_ID, READDED_ID = "ca0e729f5af71f52", "27f5333f467b0ef4"
 
 def start_three_members(machine):
     """The service is member a. The members share one machine, so each listens on its own address."""
-    example = read_blocks(CLUSTER, "toml")[0].replace("<random secret>", secrets.token_hex(16))
+    example = read_blocks(CLUSTER, "toml")[0].replace("<random secret>", "token-of-the-manual")
     own = example.replace('"http://0.0.0.0:2379"', '"http://127.0.0.1:2379", "http://10.0.0.1:2379"')
     machine.write_configuration(own)
     for name, url in (("b", "http://10.0.0.2:2379"), ("c", "http://10.0.0.3:2379")):

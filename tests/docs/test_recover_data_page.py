@@ -60,5 +60,5 @@ def test_every_command_of_the_page_about_recovering_data_works(make_cluster, tmp
     assert "continuous" in run("keywayctl snapshot list")
     assert "Keys: 3," in run("keywayctl snapshot restore")
     run("keywayctl snapshot restore")
-    node.start().wait_ready()
+    node.start()
     assert [pair.key for pair in node.client.prefix(b"/")] == KEYS

@@ -48,7 +48,7 @@ def test_the_drill_works_as_shown(label, tmp_path):
         follow(sites, "Fail over", tmp_path)
         sites.link.heal()
         for node in sites.west:
-            node.start()
+            node.launch()
         wait_until("west is fenced", lambda: all(node.metric("keyway_site_fenced") for node in sites.west))
         follow(sites, "Return", tmp_path)
         sites.wait_for_primary("east")

@@ -64,4 +64,4 @@ class AdminMachine:
             log = self.host(node.number) / "systemctl.log"
             if node.process is None and log.exists() and "start" in log.read_text().split():
                 node.config = (self.host(node.number) / "etc/keyway.toml").read_text
-                node.start()
+                node.launch()

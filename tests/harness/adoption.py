@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from harness import peers
+from harness.cluster import wait_settled
 from harness.ctl import ctl
 from harness.launcher import KEYWAY_ETCD
 
@@ -20,7 +21,7 @@ def start_program(node: Any, program: pathlib.Path) -> Any:
     node.program = lambda: program
     node.wrapper = ["env", "ETCD_ADOPT_ETCD_DATA=true"]
     node.close_client()
-    return node.start()
+    return node.launch()
 
 
 def start_keyway(node: Any) -> Any:
@@ -39,11 +40,6 @@ def stop_together(nodes: Iterable[Any]) -> None:
         node.wait_exit()
 
 
-def wait_all_ready(nodes: Iterable[Any]) -> None:
-    for node in nodes:
-        node.wait_ready()
-
-
 def export_member(node: Any) -> tuple[int, int, pathlib.Path]:
     """Returns the term and index of the stopped member's last entry, and the file."""
     file = node.directory / "return.db"
@@ -56,7 +52,7 @@ def export_member(node: Any) -> tuple[int, int, pathlib.Path]:
 def return_to_etcd(cluster: Any) -> None:
     stop_together(cluster)
     _, _, newest = max(map(export_member, cluster))
-    cluster.token = f"return-{os.urandom(4).hex()}"  # The term starts again, so the cluster needs a new ID.
+    cluster.token = f"{cluster.token}-return"  # The term starts again, so the cluster needs a new ID.
     members = ",".join(f"{node.name}={node.peer_url}" for node in cluster)
     for node in cluster:
         node.data_dir.rename(node.directory / f"keyway-{os.urandom(4).hex()}")
@@ -75,4 +71,4 @@ def return_to_etcd(cluster: Any) -> None:
         subprocess.run(command, capture_output=True, check=True)
     for node in cluster:
         start_program(node, peers.etcd())
-    wait_all_ready(cluster)
+    wait_settled(cluster)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from harness.client import rpc
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 
 
 def make_auto_cluster(make_cluster: Callable[..., Any], size: int, **options: Any) -> Any:
@@ -49,11 +49,10 @@ def wait_for_log(node: Any, text: str) -> None:
 
 
 def wait_for_voters(*nodes: Any) -> None:
-    """Waits until exactly these nodes are the members, and each is a ready voter that knows the others' URLs."""
+    """Waits until these nodes are settled, and checks that they are ready, are voters, and are the only members."""
+    wait_settled(nodes)
     for node in nodes:
         wait_until(f"{node.name} is ready", lambda node=node: probe(node, "/readyz") == 200, interval=0.05)
     members = nodes[0].client.Cluster.MemberList(rpc.MemberListRequest(linearizable=True)).members
     expected = {(node.name, node.client.status().header.member_id, False) for node in nodes}
     assert {(member.name, member.ID, member.isLearner) for member in members} == expected
-    for node in nodes:
-        node.wait_published()

@@ -33,10 +33,11 @@ def _stubs():
 
 _stubs()
 from etcd import health_pb2 as health  # noqa: E402
+from etcd import keyway_pb2 as keyway  # noqa: E402
 from etcd import kv_pb2 as kv  # noqa: E402
 from etcd import rpc_pb2 as rpc  # noqa: E402
 
-__all__ = ["Client", "grpc", "health", "kv", "open_channel", "prefix_end", "rpc"]
+__all__ = ["Client", "grpc", "health", "keyway", "kv", "open_channel", "prefix_end", "rpc"]
 
 _OPTIONS = [
     ("grpc.max_receive_message_length", -1),
@@ -113,6 +114,7 @@ class Client:
         for name, descriptor in rpc.DESCRIPTOR.services_by_name.items():
             setattr(self, name, _Service(self.channel, descriptor, rpc))
         self.Health = _Service(self.channel, health.DESCRIPTOR.services_by_name["Health"], health)
+        self.Upgrade = _Service(self.channel, keyway.DESCRIPTOR.services_by_name["Upgrade"], keyway)
 
     def __enter__(self):
         return self

@@ -4,11 +4,8 @@
 Every process dies with the test run and readiness is polled, never slept for.
 """
 
-import fcntl
-import functools
 import json
 import os
-import random
 import re
 import shutil
 import signal
@@ -22,6 +19,8 @@ import pytest
 
 from harness import node_reports, paths, peers, pki
 from harness.client import Client, grpc, rpc
+from harness.network import free_port
+from harness.settled import check_settled, find_fellow_members
 
 # Before every command: it dies with the test run. (A preexec_fn would fork, which gRPC cannot stand.)
 DIE_WITH_PARENT = [shutil.which("setpriv") or "setpriv", "--pdeathsig", "KILL"]
@@ -30,43 +29,7 @@ BAD_LOG = re.compile(
     r"|broke the contract"
 )
 _certificates_lock = threading.Lock()  # Clusters that start side by side share one authority.
-_used_ports = {}  # The keys are in the order of their use.
-_ports_lock = threading.Lock()
 WAIT_S = 90.0  # The deadline of a wait that must succeed. It detects a hang, and checks no speed.
-
-
-@functools.cache
-def _open_port_claims():
-    """A lock on byte N of this file keeps other test processes off port N, also while its node is down."""
-    folder = paths.ROOT / "build" / "locks"
-    folder.mkdir(parents=True, exist_ok=True)
-    return os.open(folder / "ports", os.O_RDWR | os.O_CREAT, 0o666)
-
-
-def free_port():
-    """A port below the ephemeral range, so that no client's own port can take it meanwhile."""
-    with _ports_lock:
-        return _claim_port()
-
-
-def _claim_port():
-    if len(_used_ports) > 6000 // paths.WORKER_COUNT:  # Half of this worker's ports: reuse the oldest.
-        oldest = next(iter(_used_ports))
-        del _used_ports[oldest]
-        fcntl.lockf(_open_port_claims(), fcntl.LOCK_UN, 1, oldest)
-    for _ in range(1000):
-        port = random.SystemRandom().randrange(20000 + paths.WORKER, 32000, paths.WORKER_COUNT)
-        if port in _used_ports:
-            continue
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                fcntl.lockf(_open_port_claims(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
-            except OSError:
-                continue
-        _used_ports[port] = None
-        return port
-    raise RuntimeError("no free port between 20000 and 32000")
 
 
 def wait_until(what, condition, timeout=WAIT_S, interval=None):
@@ -91,6 +54,28 @@ def wait_until(what, condition, timeout=WAIT_S, interval=None):
     raise TimeoutError(f"{what}: not within {timeout} s (last error: {last_error})")
 
 
+def wait_settled(nodes, timeout=WAIT_S):
+    """Waits until exactly these members are settled, as settled.py defines it. Other members may be in any state."""
+    nodes = list(nodes)
+    _wait_for_settled_members(nodes, lambda: nodes, timeout)
+
+
+def start_together(nodes, timeout=WAIT_S):
+    """Starts members that need each other for a quorum, and waits until they are settled."""
+    wait_settled([node.launch() for node in nodes], timeout)
+
+
+def _wait_for_settled_members(required, list_members, timeout):
+    def is_settled():
+        for node in required:
+            if not node.alive():
+                raise RuntimeError(f"{node.name} ended with {node.process.returncode}:\n{node.log()[-3000:]}")
+        check_settled(list_members())
+        return True
+
+    wait_until(f"the cluster of {', '.join(node.name for node in required)} is settled", is_settled, timeout)
+
+
 def choose_deadline(stopwatch, seconds):
     """Returns a promised duration in the timed run, and otherwise a deadline that only detects a hang."""
     return seconds if stopwatch.is_timed else WAIT_S
@@ -113,6 +98,7 @@ class Node:
         self.initial_members = None  # name -> Node; None: all members of the cluster
         self.wrapper = []  # e.g. strace and its options
         self.process = None
+        self.is_paused = False
         self._client = None
 
     @property
@@ -182,8 +168,14 @@ class Node:
     def command(self):
         raise NotImplementedError
 
-    def start(self):
+    def start(self, timeout=WAIT_S):
+        """Starts the process, and waits until the cluster is settled."""
+        return self.launch().wait_settled(timeout)
+
+    def launch(self):
+        """Only starts the process. This is for a member that cannot settle yet, or whose start is the test's subject."""
         assert not self.alive(), f"{self.name} runs already"
+        self.is_paused = False
         self.directory.mkdir(parents=True, exist_ok=True)
         self.log_path.parent.mkdir(parents=True, exist_ok=True)
         with _certificates_lock:
@@ -207,6 +199,8 @@ class Node:
 
     def signal(self, number):
         self.process.send_signal(number)
+        if number in (signal.SIGSTOP, signal.SIGCONT):
+            self.is_paused = number == signal.SIGSTOP
 
     def kill(self):
         """kill -9, and the wait for the end of the process."""
@@ -244,34 +238,18 @@ class Node:
             raise ValueError(f"{self.name} does not export {name}")
         return float(sample[1])
 
-    def wait_published(self):
-        """Until it knows the names and client URLs of all members: each proposes its own when it has a leader."""
+    def wait_settled(self, timeout=WAIT_S):
+        """Waits until this member and the other running members of its cluster are settled. Paused ones do not count."""
 
-        def knows_all():
-            members = self.client.Cluster.MemberList(rpc.MemberListRequest()).members
-            return all(member.name and member.clientURLs for member in members)
+        def list_members():
+            return find_fellow_members(self, [node for node in self.cluster if node.alive() and not node.is_paused])
 
-        wait_until(f"{self.name} knows all members", knows_all)
+        _wait_for_settled_members([self], list_members, timeout)
+        return self
 
-    def wait_ready(self, timeout=WAIT_S):
-        """Until a linearizable read on this member answers."""
-
-        def answers():
-            if not self.alive():
-                raise RuntimeError(
-                    f"{self.name} ended with {self.process.returncode}:\n{self.log()[-3000:]}"
-                )
-            return self.client.get(b"\0", timeout=paths.SLOWNESS)
-
-        return wait_until(f"{self.name} answers a linearizable read", answers, timeout)
-
-    def wait_serving(self, timeout=WAIT_S):
-        """Until a serializable read answers; enough for a learner."""
-        return wait_until(
-            f"{self.name} answers a serializable read",
-            lambda: self.client.get(b"\0", serializable=True, timeout=1),
-            timeout,
-        )
+    def has_logged_readiness(self):
+        """Returns False while the log still lacks a line that announces the member."""
+        return True
 
     def close(self):
         node_reports.note_close(self)
@@ -456,9 +434,11 @@ class KeywayNode(Node):
         ]
         return "\n".join(lines) + "\n"
 
-    def has_bootstrapped(self):
-        """Returns whether the current process runs today's release and has created its cluster."""
-        return self.program is None and " cluster_bootstrapped " in self.log().rpartition("\n--- ")[2]
+    def has_logged_readiness(self):
+        """The line follows shortly after the first read. An older release, or another log level, has neither line."""
+        log = self.log().rpartition("\n--- ")[2]
+        is_new = self.program is None and " cluster_bootstrapped " in log
+        return not is_new or " ready to serve client requests " in log
 
     def command(self):
         self.config_path.write_text(self.config())
@@ -475,7 +455,7 @@ class Cluster:
     def __init__(self, kind, size, label, **options):
         self.kind = kind
         self.options = options
-        self.token = f"{label}-{os.getpid()}"
+        self.token = f"{label}-token"
         while any(node.cluster.directory == paths.WORK / label for node in node_reports.list_running_nodes()):
             label += "-next"  # A running cluster keeps its data and its logs.
         self.directory = paths.WORK / label
@@ -518,19 +498,8 @@ class Cluster:
         return node
 
     def start(self):
-        is_new = all(node.state == "new" and not node.initial_members and not node.data_dir.exists() for node in self)
-        for node in self.nodes.values():
-            node.start()
-        for node in self.nodes.values():
-            node.wait_ready()
-        # The last member may have started after the others were ready. Only then can a new cluster be finalized.
-        if all(isinstance(node, KeywayNode) and node.has_bootstrapped() for node in self):
-            wait_until("the cluster version", lambda: all(" upgrade_finalized " in node.log() for node in self))
-            for node in self:
-                node.wait_for_log(" ready to serve client requests ")
-        if is_new and len(self.nodes) > 1:
-            for node in self:
-                node.wait_published()
+        """Starts all members, and waits until they are settled."""
+        start_together(self)
         return self
 
     def close(self):
@@ -591,7 +560,7 @@ class Cluster:
         wait_until(f"{node.name} leads", leads)
 
     def leader_first(self):
-        """Returns each running member once, even if an election is under way."""
+        """Returns the running members, beginning with the leader."""
         leader = self.leader()
         return [leader, *(node for node in self if node is not leader and node.alive())]
 
@@ -641,3 +610,10 @@ def add_member(cluster, name, learner=True, via=None):
     reply = wait_until(f"MemberAdd of {name}", lambda: client.Cluster.MemberAdd(request))
     node.member_id = reply.member.ID
     return node
+
+
+def promote_member(node, via):
+    """Promotes a running learner as soon as it has caught up, and waits until the cluster is settled."""
+    request = rpc.MemberPromoteRequest(ID=node.wait_settled().cluster.member_id(node))
+    wait_until(f"{node.name} is promoted", lambda: via.client.Cluster.MemberPromote(request))
+    return node.wait_settled()

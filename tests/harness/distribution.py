@@ -16,7 +16,7 @@ WITHOUT_COMPILING = "compile=@ninja -C build -t commands $(1) >/dev/null"
 def run(folder, *words, **environment):
     """What a command says, and how it ends."""
     path = f"{paths.KEYWAYCTL.parent}:{os.environ['PATH']}"
-    done = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=900,
+    done = subprocess.run(["nice", *words], cwd=folder, capture_output=True, text=True, timeout=900,
                           env={**os.environ, "PATH": path, **environment})  # fmt: skip
     return done.returncode, done.stdout + done.stderr
 

@@ -21,7 +21,6 @@ MACHINE_FINDINGS = UNSTEADY_FINDINGS | {"cpu_starved", "thread_saturated", "disk
 # These findings can appear for a moment if the machine holds up a process or an fsync for seconds.
 STALL_FINDINGS = UNSTEADY_FINDINGS | frozenset(
     {
-        "no_quorum",
         "disk_stalled",
         "member_down",
         "member_unreachable",

@@ -76,7 +76,7 @@ def set_mode(node: KeywayNode, mode: str) -> None:
 def start_and_fail(node: KeywayNode, status: int) -> str:
     """Starts a node that must exit with `status`, and returns what it has logged."""
     logged = len(node.log()) if node.log_path.exists() else 0
-    assert node.start().wait_exit() == status, node.log()[logged:]
+    assert node.launch().wait_exit() == status, node.log()[logged:]
     return str(node.log()[logged:]).partition("\n")[2]
 
 
@@ -84,7 +84,7 @@ def make_stopped_node(make_cluster, mode="encrypt", **options):
     """Returns a stopped member that holds the secrets, and what it served."""
     node = make_cluster(1, start=False, tls="0", log_options=SMALL_SEGMENTS, **options).one
     set_mode(node, mode)
-    node.start().wait_ready()
+    node.start()
     write_secrets(node.client)
     contents = read_all(node.client)
     node.client.hash_kv()  # This waits for the store. A stop may leave the last writes in the log alone.
@@ -95,5 +95,5 @@ def make_stopped_node(make_cluster, mode="encrypt", **options):
 def restart(node):
     """Starts a stopped member, and returns what it serves."""
     node.close_client()
-    node.start().wait_ready()
+    node.start()
     return read_all(node.client)

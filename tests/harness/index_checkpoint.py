@@ -64,5 +64,5 @@ def read_state(node, old_revision=10):
 def restart(node):
     """Returns the log of the new process."""
     known = len(node.log())
-    node.start().wait_ready()
+    node.start()
     return node.log()[known:]

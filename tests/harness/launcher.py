@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs a program that takes etcd's flags, with exactly the flags and variables that a test gives."""
 
+import os
 import pathlib
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -22,13 +23,19 @@ class Launched:
         program: pathlib.Path = KEYWAY_ETCD,
     ) -> None:
         self.log = log
+        inherited = {name: value for name, value in os.environ.items() if name == "KEYWAY_KEEP_SLOW_LEADER"}
         with open(log, "wb") as out:
             self.process = subprocess.Popen(
                 [*DIE_WITH_PARENT, str(program), *flags],
                 stdout=out,
                 stderr=subprocess.STDOUT,
                 cwd=log.parent,
-                env={"PATH": "/usr/bin:/bin", "KEYWAY_TEMPORARY_DATA": "true", **(environment or {})},
+                env={
+                    "PATH": "/usr/bin:/bin",
+                    "KEYWAY_TEMPORARY_DATA": "true",
+                    **inherited,
+                    **(environment or {}),
+                },
             )
 
     def output(self) -> str:

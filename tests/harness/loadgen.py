@@ -8,6 +8,10 @@ import subprocess
 
 from harness import paths, pki
 from harness.cluster import DIE_WITH_PARENT, wait_until
+from harness.stalls import IS_TIMED
+
+# In a test, the members get the CPU before the load does. A benchmark and a timed test must not slow their load down.
+LOW_PRIORITY = ["nice"] if "PYTEST_VERSION" in os.environ and not IS_TIMED else []
 
 
 class Load:
@@ -22,7 +26,7 @@ class Load:
             command += ["--ack-log", str(ack_log)]
         self.ack_log = ack_log
         self.process = subprocess.Popen(
-            DIE_WITH_PARENT + command,
+            [*DIE_WITH_PARENT, *LOW_PRIORITY, *command],
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
@@ -134,7 +138,7 @@ def kill_under_load(node):
 
         node.kill()
         report = load.stop()
-        node.start().wait_ready()
+        node.start()
 
         assert report["revision_regressions"] == 0
         acknowledged = {f"{prefix}{n:010}".encode(): r for n, r in load.acknowledged().items()}

@@ -67,7 +67,7 @@ class MigrationPair:
             if is_first:
                 wait_for_line(running, "Copied")
                 for node in self.new:  # With authentication, only the trial can tell that they serve.
-                    node.start()
+                    node.launch()
             wait_for_line(running, "Caught up")
             yield running
 

@@ -10,7 +10,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = (ROOT / os.environ.get("KEYWAY_BUILD", "build")).resolve()
 PEERS = ROOT / "build" / "peers"
 LOGS = BUILD / "test-logs"
-# The number of this process among the parallel workers of pytest. Each has its own directory and ports.
+# The number of this process among the parallel workers of pytest. Each has its own directory.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 WORKER_COUNT = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
 # runner/directories.py moves WORK into memory for most tests, so read it at each use.

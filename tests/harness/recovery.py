@@ -7,8 +7,7 @@ import subprocess
 from typing import Any
 
 from harness import paths
-from harness.client import rpc
-from harness.cluster import wait_until
+from harness.cluster import promote_member, wait_until
 from harness.ctl import ctl, run_ctl
 
 RULED_OUT = 5  # The exit code after which the service is not started again.
@@ -46,12 +45,4 @@ def join(cluster, node, via):
         return done.returncode == 0
 
     wait_until(f"{node.name} is added", add, 30, 0.2)
-    node.start().wait_serving()
-    member = cluster.member_id(node)
-    wait_until(
-        f"{node.name} is promoted",
-        lambda: via.client.Cluster.MemberPromote(rpc.MemberPromoteRequest(ID=member)),
-        30,
-        0.2,
-    )
-    node.wait_ready()
+    promote_member(node.start(), via)

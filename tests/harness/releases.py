@@ -17,6 +17,7 @@ RELEASE_BEFORE_SITES = "197847b6"  # The last commit with cluster version 4.
 RELEASE_0_4 = "9f5abc10"
 RELEASE_0_5 = "28071d33"
 RELEASE_0_6 = "59b1e70e"  # CI upgrades from this one.
+LATEST_RELEASE = "bc06a486"  # Release 0.7. CI lints what has changed since.
 CLUSTER_VERSIONS = {
     RELEASE_0_1: 1,
     RELEASE_0_2: 2,
@@ -67,6 +68,7 @@ def build_release(commit: str = RELEASE_0_1, *more_targets: str) -> pathlib.Path
     with folder.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # Tests run in parallel.
         if not (folder / "done").exists():
+            peers.require_unprepared_run(f"release {commit}")
             shutil.rmtree(folder, ignore_errors=True)
             _extract(commit, folder / "source")
             targets = SERVER_TARGETS if commit in (RELEASE_0_4, RELEASE_0_5, RELEASE_0_6) else TARGETS

@@ -75,14 +75,8 @@ class TwoSites(Cluster):
         return node
 
     def start(self) -> "TwoSites":
-        for node in self:
-            node.start()
-        for node in self:
-            node.wait_ready(60)
+        super().start()
         self.wait_for_primary("east")
-        # A member that joins is listed before it publishes its client URL, by which `keywayctl site` finds it.
-        for node in self:
-            node.wait_published()
         return self
 
     def wait_for_primary(self, site: str) -> None:

@@ -11,7 +11,7 @@ import time
 from typing import Any
 
 SAMPLE_INTERVAL_S = 0.05
-# A leader that is silent for 250 ms is replaced. Its silence can begin 100 ms before its stall.
+# A member reports a request as slow after a wait of about this length.
 STALL_S = 0.15
 # `make bench-checks` runs on an idle machine. It checks durations, and a stall excuses nothing.
 IS_TIMED = bool(os.environ.get("KEYWAY_TIMED"))

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Each linter accepts a clean new file and refuses the same file with one mistake."""
 
+import contextlib
 import shutil
 import subprocess
 import sys
@@ -9,7 +10,7 @@ import pytest
 
 from harness import paths
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.machine_network]
 
 GO = 'package main\n\nimport "fmt"\n\nfunc main() { fmt.Printf("%d", 1) }\n'
 RUST = "pub fn is_blank(text: &str) -> bool {\n    text.is_empty()\n}\n"
@@ -36,8 +37,10 @@ CASES = [
 
 
 def lint(file):
-    command = [sys.executable, paths.ROOT / "tests/lint/lint.py", file]
-    return subprocess.run(command, capture_output=True, text=True)
+    command = ["nice", sys.executable, paths.ROOT / "tests/lint/lint.py", file]
+    # clang-tidy's run configures a build directory, which CI's own run of the linters may be using.
+    with paths.lock("lint") if file.suffix in (".c", ".cc", ".hpp") else contextlib.nullcontext():
+        return subprocess.run(command, capture_output=True, text=True)
 
 
 @pytest.mark.parametrize("linter, program, name, clean, mistake", CASES, ids=[case[2] for case in CASES])

@@ -46,7 +46,7 @@ def check_backup(deployment, chains):
     source = f"the restored backup {files[-1].name}"
     status = read_status(deployment, files[-1])
     revision = max(status["revision"], 1)  # As in etcd, the status of a backup without keys has revision 0.
-    reply = checks.read_all(deployment, spare.start())
+    reply = checks.read_all(deployment, spare.launch())
     head = checks.check_pairs(deployment.model, reply, source)
     is_complete = revision == head.revision or revision >= head.revision + REVISION_JUMP
     require(is_complete, f"{source} ends at {head}, but the file has revision {revision}")

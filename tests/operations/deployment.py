@@ -11,6 +11,7 @@ from harness import encryption, paths
 from harness.client import grpc, rpc
 from harness.cluster import Cluster, KeywayNode, wait_until
 from harness.ctl import run_keywayctl
+from harness.settled import check_settled
 from operations.model import Model, Violation, require
 
 # The limit of every wait. It only ends a run that is stuck, so it is far above what a busy machine needs.
@@ -42,9 +43,9 @@ class OperatedNode(KeywayNode):
             )
         return text
 
-    def start(self, may_exit=False):
+    def launch(self, may_exit=False):
         self._log_offset = len(self.log()) if self.log_path.exists() else 0
-        super().start()
+        super().launch()
         self.started_config = self.loaded_config = self.config_path.read_text()
         self.must_run = not may_exit
         return self
@@ -145,7 +146,8 @@ class Deployment:
 
     def start(self):
         for node in self.members:
-            node.start()
+            node.launch()
+        self.wait_settled(*self.members)
         self._writer.start()
         self.wait_for_writes(30)
 
@@ -229,12 +231,12 @@ class Deployment:
         with self._writing:
             self.wait("a last write succeeds", lambda: self.model.write(node))
 
-    def wait_serving(self, node):
-        self.wait(f"{node.name} serves", node.is_serving)
+    def wait_settled(self, *nodes):
+        self.wait(f"{[node.name for node in nodes]} are settled", lambda: check_settled(nodes) is None)
 
     def restart(self, node):
         node.stop()
-        self.wait_serving(node.start())
+        self.wait_settled(node.launch())
 
     def wait_for_voters(self, nodes):
         """Waits until each of these nodes serves, and knows exactly these nodes as its cluster's voters."""
@@ -247,3 +249,4 @@ class Deployment:
         for node in nodes:
             names = [name for name, _ in expected]
             self.wait(f"{node.name} has the voters {names}", lambda node=node: is_complete(node))
+        self.wait_settled(*nodes)

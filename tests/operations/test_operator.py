@@ -5,6 +5,8 @@ import pytest
 
 from operations.scenario import run_seed
 
+pytestmark = pytest.mark.elections
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 4, 11, 49])

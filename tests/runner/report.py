@@ -3,6 +3,7 @@
 
 import collections
 import dataclasses
+import os
 import pathlib
 import re
 from xml.etree import ElementTree
@@ -27,6 +28,36 @@ HINTS = {
 }
 # A test case has this property once for each failed check that a measured stall has excused.
 EXCUSE_PROPERTY = "excused_by_stall"
+CPU_PROPERTY = "cpu_seconds"
+
+
+@dataclasses.dataclass(frozen=True)
+class Cost:
+    wall_s: float
+    cpu_s: float  # Including the test's child processes.
+
+
+def read_bash_times(file: pathlib.Path) -> float:
+    """Returns the sum of the times that record_cpu.sh has written. A test that was killed has no file."""
+    times = re.findall(r"(\d+)m(\d+)[.,](\d+)s", file.read_text() if file.exists() else "")
+    return sum(60 * int(minutes) + float(f"{seconds}.{fraction}") for minutes, seconds, fraction in times)
+
+
+def read_core_ticks() -> tuple[int, int]:
+    """Returns the idle time and the total time of the cores that this process may use."""
+    names = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+    rows = [line.split() for line in pathlib.Path("/proc/stat").read_text().splitlines()]
+    cores = [[int(ticks) for ticks in row[1:9]] for row in rows if row[0] in names]
+    return sum(core[3] + core[4] for core in cores), sum(
+        map(sum, cores)
+    )  # Waiting for a disk counts as idle.
+
+
+def describe_idle_share(before: tuple[int, int], after: tuple[int, int]) -> str:
+    idle, total = after[0] - before[0], after[1] - before[1]
+    return (
+        f"the cores were idle for {100 * idle / total:.0f} % of it" if total else "the idle share is unknown"
+    )
 
 
 @dataclasses.dataclass
@@ -34,16 +65,26 @@ class Report:
     passed: int = 0
     failed: list[str] = dataclasses.field(default_factory=list)
     skipped: dict[str, list[str]] = dataclasses.field(default_factory=dict)  # The tests, by reason.
-    durations: list[tuple[float, str]] = dataclasses.field(default_factory=list)  # Seconds and test.
+    costs: list[tuple[str, Cost]] = dataclasses.field(default_factory=list)
     excuses: list[str] = dataclasses.field(default_factory=list)  # The test and its symptom.
 
     def add(self, file: pathlib.Path, only_skips: bool = False) -> None:
+        """The CPU times of ctest's tests are in the folder test-reports beside `file`."""
         for case in ElementTree.parse(file).getroot().iter("testcase"):
             name = ".".join(dict.fromkeys(filter(None, (case.get("classname"), case.get("name")))))
+            name = re.sub(r"@\w+$", "", name)  # pytest-xdist appends the test's group.
             if name.startswith("Child.DISABLED_"):
                 continue  # This is the main function of a test's child process.
             if not only_skips:
-                self.durations.append((float(case.get("time") or 0), name))
+                if (cpu := case.find(f"properties/property[@name='{CPU_PROPERTY}']")) is not None:
+                    cpu_s = float(cpu.get("value", 0))
+                else:
+                    cpu_s = (
+                        0.0
+                        if case.get("status") is None
+                        else read_bash_times(file.parent / "test-reports" / f"{name}.cpu")
+                    )
+                self.costs.append((name, Cost(float(case.get("time") or 0), cpu_s)))
             for excuse in case.iterfind(f"properties/property[@name='{EXCUSE_PROPERTY}']"):
                 self.excuses.append(f"{name}: {excuse.get('value')}")
             skip = case.find("skipped")
@@ -74,9 +115,19 @@ class Report:
             for reason in self._list_unexpected_reasons():
                 file.writelines(f"{name}: {reason!r}\n" for name in self.skipped[reason])
 
-    def list_slowest(self, count: int) -> str:
-        slowest = sorted(self.durations, reverse=True)[:count]
-        return "\n".join(["The slowest cases:", *(f"{seconds:6.1f} s  {name}" for seconds, name in slowest)])
+    def list_costliest(self, count: int) -> str:
+        lines = []
+        for title, field in (("wall time", "wall_s"), ("CPU time", "cpu_s")):
+            ranked = sorted(self.costs, key=lambda each: -getattr(each[1], field))
+            total_s = sum(getattr(cost, field) for _, cost in ranked)
+            lines += [f"The tests with the most {title}, of {total_s:.0f} s in all:", "  wall s   CPU s"]
+            lines += [f"{cost.wall_s:8.1f}{cost.cpu_s:8.1f}  {name}" for name, cost in ranked[:count]]
+        return "\n".join(lines)
+
+    def write_costs(self, file: pathlib.Path) -> None:
+        file.write_text(
+            "".join(f"{cost.wall_s:.2f}\t{cost.cpu_s:.2f}\t{name}\n" for name, cost in self.costs)
+        )
 
     def summarize(self) -> str:
         lines = [f"Checks that a measured stall excused: {len(self.excuses)}"]

@@ -1,14 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
 """The runner's verdict on skipped tests, and the patterns of tiers.txt."""
 
+import subprocess
+import sys
+
 import pytest
 
 from harness import paths
 from runner import tiers
-from runner.report import Report, list_failure_rates
+from runner.report import Report, describe_idle_share, list_failure_rates
 
 JUNIT = """<testsuite>
-<testcase classname="a" name="works" time="0.25"/>
+<testcase classname="a" name="works@unit3" time="0.25">
+  <properties><property name="cpu_seconds" value="3"/></properties>
+</testcase>
 <testcase classname="a" name="plain"><skipped message="the same with TLS"/></testcase>
 <testcase classname="a" name="compares" time="7.5"><skipped message="peer not available: etcd"/></testcase>
 <testcase classname="Disk" name="Fills"><skipped message="/src/engine_test.cc:227&#x0A;needs root"/></testcase>
@@ -37,8 +42,38 @@ def test_an_unexpected_skip_fails_in_ci(report):
     assert report.summarize().endswith("\n1 passed, 2 failed, 1 skipped")
 
 
-def test_the_slowest_cases_come_first(report):
-    assert report.list_slowest(2).splitlines()[1:] == ["   7.5 s  a.compares", "   0.2 s  a.works"]
+def test_the_costliest_tests_come_first(report):
+    lines = report.list_costliest(1).splitlines()
+
+    assert [lines[0], *lines[2].split()] == [
+        "The tests with the most wall time, of 8 s in all:",
+        "7.5",
+        "0.0",
+        "a.compares",
+    ]
+    assert [lines[3], *lines[5].split()] == [
+        "The tests with the most CPU time, of 3 s in all:",
+        "0.2",
+        "3.0",
+        "a.works",
+    ]
+
+
+def test_a_test_of_ctest_keeps_its_status_and_reports_its_cpu_time(tmp_path):
+    burn = [sys.executable, "-c", "import time\nwhile time.process_time() < 0.2: pass\nexit(3)"]
+    assert (
+        subprocess.call([paths.ROOT / "tests/runner/record_cpu.sh", tmp_path / "test-reports/a.cpu", *burn])
+        == 3
+    )
+    (tmp_path / "junit.xml").write_text('<testsuite><testcase name="a" time="1" status="run"/></testsuite>')
+    report = Report()
+    report.add(tmp_path / "junit.xml")
+
+    assert report.costs[0][1].cpu_s >= 0.19
+
+
+def test_the_idle_share_is_that_of_the_period():
+    assert describe_idle_share((100, 1000), (150, 1200)) == "the cores were idle for 25 % of it"
 
 
 def test_a_pattern_matches_a_file_in_a_subfolder():
@@ -46,11 +81,6 @@ def test_a_pattern_matches_a_file_in_a_subfolder():
 
     assert test_id == "integration/test_x.py::test_y[a/b/c]"
     assert tiers.is_match(test_id, "integration/test_x.py")
-
-
-def test_every_long_file_exists():
-    files = {file.stem for file in (paths.ROOT / "tests").rglob("test_*.py")}
-    assert set(tiers.LONG_FILES) <= files
 
 
 def test_every_pattern_of_the_tiers_names_an_existing_test():

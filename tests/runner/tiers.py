@@ -1,10 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A pytest plugin that puts tests into tiers, keeps tests that share state on one worker, and orders the files."""
+"""A pytest plugin that puts tests into tiers."""
 
-import collections
 import functools
 import json
-import os
 import pathlib
 import re
 import subprocess
@@ -19,35 +17,8 @@ TIERS = ("timed", "release", "slow", "quick")
 TIER = pytest.StashKey[tuple[str, str]]()
 # A test that uses one of these fixtures builds another project's program, builds packages, or needs root.
 SLOW_FIXTURES = {"need", "packages", "make_root"}
-# These run make or ninja in the build directory, or write into the source tree.
-BUILD_USERS = ("integration/test_dist.py", "integration/test_rust_plugins.py")
-# The tests of these long files share nothing, so each of them can run on any worker.
-SPLIT_FILES = ("test_lifecycle", "test_durability")
 # Optional plugins, and the word in the name of a test that needs one.
 OPTIONAL_PLUGINS = {"storage-rocksdb": "rocksdb", "transport-grpc": r"\[.*grpc"}
-# These files take longest, so they start first. Otherwise one of them would end the run alone.
-LONG_FILES = (
-    "test_rolling_upgrade",
-    "test_packages",
-    "test_operator",
-    "test_fault_matrix",
-    "test_restore_io_faults",
-    "test_kill",
-    "test_tour",
-    "test_stored_data",
-    "test_lifecycle",
-    "test_backup",
-    "test_certificates",
-    "test_damage",
-    "test_keywayctl",
-    "test_encrypted_cluster",
-    "test_recover",
-    "test_s3_protocol",
-    "test_backup_history",
-    "test_operators_day",
-    "test_admission_example",
-    "test_backup_resumed",
-)
 
 
 def drop_subfolders(test_id: str) -> str:
@@ -121,13 +92,6 @@ def format_tier(test: str, tier: str, reason: str) -> str:
     return f"{tier:8}{test}  ({reason})"
 
 
-def put_long_files_first(items: list[pytest.Item]) -> None:
-    """The files that LONG_FILES does not name follow by their number of tests."""
-    counts = collections.Counter(item.path for item in items)
-    ranks = {stem: rank for rank, stem in enumerate(LONG_FILES)}
-    items.sort(key=lambda item: (ranks.get(item.path.stem, len(ranks)), -counts[item.path], item.path))
-
-
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--list", action="store_true", help="run nothing, and print each test's tier and the reason"
@@ -145,23 +109,13 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    if os.environ.get("KEYWAY_REORDER"):
-        items.reverse()
-    if paths.WORKER_COUNT > 1:
-        put_long_files_first(items)
     left_out = paths.read_left_out()
     for item in items:
-        test_id = drop_subfolders(item.nodeid)
-        fixtures = set(getattr(item, "fixturenames", ()))
         tier, _ = item.stash[TIER] = assign_tier(item)
         if tier != "quick":
             item.add_marker(tier)
         if tier == "release":
             item.add_marker("slow")
-        if "packages" in fixtures or test_id.startswith(BUILD_USERS):
-            item.add_marker(pytest.mark.xdist_group("build"))
-        elif item.path.stem not in SPLIT_FILES:  # The tests of a file share its module fixtures.
-            item.add_marker(pytest.mark.xdist_group(item.path.stem))
         for plugin, word in OPTIONAL_PLUGINS.items():
             if plugin in left_out and re.search(word, item.name):
                 item.add_marker(pytest.mark.skip(left_out[plugin]))

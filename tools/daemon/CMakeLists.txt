@@ -31,14 +31,14 @@ endif()
 
 if(KEYWAY_TESTS AND NOT KEYWAY_SANITIZE)
   # The kernel links nothing but libc, libstdc++ and Abseil.
-  add_test(NAME keywayd_needed COMMAND ${CMAKE_COMMAND} -DFILE=$<TARGET_FILE:keywayd>
+  keyway_add_test(NAME keywayd_needed COMMAND ${CMAKE_COMMAND} -DFILE=$<TARGET_FILE:keywayd>
     -P ${CMAKE_CURRENT_SOURCE_DIR}/check_needed.cmake)
 endif()
 
 if(KEYWAY_TESTS)
   # The examples are configurations that this program takes. One needs certificates, so it is tried in a copy.
   set(examples ${CMAKE_CURRENT_BINARY_DIR}/examples)
-  add_test(NAME example_certificates COMMAND sh -c
+  keyway_add_test(NAME example_certificates COMMAND sh -c
     "rm -rf '${examples}' && mkdir -p '${examples}' && cp -R '${CMAKE_SOURCE_DIR}/packaging/examples/.' '${examples}' && '${examples}/mtls/make-certs.sh' '${examples}/mtls/certs'")
   set_tests_properties(example_certificates PROPERTIES FIXTURES_SETUP examples)
   foreach(example single-node three-nodes/a three-nodes/b three-nodes/c
@@ -58,7 +58,7 @@ if(KEYWAY_TESTS)
       continue()
     endif()
     string(REPLACE "/" "_" name ${example})
-    add_test(NAME example_${name} COMMAND keywayd --check-config --config ${examples}/${example}.toml)
+    keyway_add_test(NAME example_${name} COMMAND keywayd --check-config --config ${examples}/${example}.toml)
     get_filename_component(folder ${examples}/${example} DIRECTORY)
     set_tests_properties(example_${name} PROPERTIES FIXTURES_REQUIRED examples WORKING_DIRECTORY ${folder})
   endforeach()
@@ -66,10 +66,10 @@ endif()
 
 find_package(Python3 COMPONENTS Interpreter)
 if(KEYWAY_TESTS AND Python3_FOUND)
-  add_test(NAME keywayd_test
+  keyway_add_test(NAME keywayd_test
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/keywayd_test.py $<TARGET_FILE:keywayd>)
   set_tests_properties(keywayd_test PROPERTIES TIMEOUT 1200)
-  add_test(NAME keywayd_test_timed CONFIGURATIONS Timed
+  keyway_add_test(NAME keywayd_test_timed CONFIGURATIONS Timed
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/keywayd_test.py $<TARGET_FILE:keywayd> -k sigterm)
   set_tests_properties(keywayd_test_timed PROPERTIES ENVIRONMENT KEYWAY_TIMED=1 LABELS timed)
 endif()

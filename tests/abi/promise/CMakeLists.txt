@@ -35,14 +35,14 @@ endforeach()
 if(KEYWAY_TESTS)
   find_package(Python3 COMPONENTS Interpreter)
   if(Python3_FOUND)
-    add_test(NAME abi_layout_is_complete
+    keyway_add_test(NAME abi_layout_is_complete
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/make_layout_test.py --check)
-    add_test(NAME abi_history_is_complete
+    keyway_add_test(NAME abi_history_is_complete
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/sdk_history.py check)
     # What was built with the headers of a release goes on working: docs/extend/abi-stability.md.
-    add_test(NAME abi_keeps_its_promise CONFIGURATIONS Slow
+    keyway_add_test(NAME abi_keeps_its_promise CONFIGURATIONS Slow
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/promise.py)
-    add_test(NAME abi_breaks_are_named CONFIGURATIONS Slow
+    keyway_add_test(NAME abi_breaks_are_named CONFIGURATIONS Slow
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/promise_test.py)
   endif()
 endif()

@@ -14,6 +14,9 @@ from harness.client_matrix.rows import CI_CLIENTS, install_client
 from harness.client_matrix.trial import Trial
 from harness.stalls import StallMeter
 
+# Trials that ran at once would starve each other's members and clients.
+pytestmark = [pytest.mark.elections, pytest.mark.xdist_group("client_matrix")]
+
 RECOVERY_S = 60  # This is four times as long as the clients had on etcd.
 ALLOWANCE_S = 5  # A hidden loss of the leader still exceeds this, because the long cut lasts 12 s.
 

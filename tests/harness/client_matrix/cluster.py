@@ -9,7 +9,7 @@ from harness import paths, pki
 from harness.auth import enable_auth
 from harness.client import grpc, rpc
 from harness.client_matrix.balancer import Balancer
-from harness.cluster import DropInNode
+from harness.cluster import DropInNode, wait_settled
 from harness.disk import Disk
 from harness.faults import FaultyCluster, LinkedEtcdNode
 
@@ -57,9 +57,7 @@ class MatrixCluster(FaultyCluster):
         super().start()
         self.move_leader(self.first_leader)
         enable_auth(self.first_leader.client)
-        for node in self:
-            node.wait_ready()
-            node.wait_published()
+        wait_settled(self)
         self.balancer = Balancer(list(self))
         # A client on the victim's machine reaches the other two members through these.
         self._uplinks = [Balancer([self.first_leader]), Balancer([self.bystander])]

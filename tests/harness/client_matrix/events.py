@@ -71,7 +71,7 @@ def pause_majority(cluster: MatrixCluster, duration_s: float) -> None:
 def kill_leader(cluster: MatrixCluster, duration_s: float) -> None:
     cluster.first_leader.kill()
     time.sleep(duration_s)
-    cluster.first_leader.start()
+    cluster.first_leader.launch()
 
 
 def restart_members(cluster: MatrixCluster, duration_s: float, stalls_victim: bool = False) -> None:
@@ -81,7 +81,7 @@ def restart_members(cluster: MatrixCluster, duration_s: float, stalls_victim: bo
             stall_disk(cluster, duration_s)
         else:
             time.sleep(duration_s)
-        node.start().wait_ready()
+        node.start()
         time.sleep(2)  # Clients and the balancer need time to notice the member.
 
 
@@ -126,7 +126,7 @@ def crash_during_catch_up(cluster: MatrixCluster, duration_s: float) -> None:
     cluster.set_round_trip(0)
     for link in cluster.list_links(laggard):
         link.bytes_per_s = 0
-    cluster.victim.start()
+    cluster.victim.launch()
 
 
 def write_large_value(cluster: MatrixCluster, _: float) -> None:

@@ -12,7 +12,7 @@ from harness.client_matrix.cluster import MatrixCluster
 from harness.client_matrix.events import EVENTS
 from harness.client_matrix.rows import CLIENTS, Go
 from harness.client_matrix.rules import NOTICE_S, Cell, Check, measure_silence
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 
 POLL_INTERVAL_S = 0.25
 
@@ -127,8 +127,7 @@ class Trial:
             new = {cell: self.list_failures(cell)[count:] for cell, count in earlier.items()}
             return {cell: f"{len(texts)} failed, first: {texts[0]}" for cell, texts in new.items() if texts}
 
-        for node in self.cluster:
-            node.wait_ready()
+        wait_settled(self.cluster)
         pending = wait_until(
             "the cluster serves",
             lambda: {cell: self.cells[cell].track_progress(cell.activity) for cell in earlier},

@@ -48,7 +48,7 @@ class Member(EtcdNode):
     def start_with(self, *flags: str) -> None:
         """The flags apply only to this start."""
         self.start_flags, self.tokens = list(flags), {}
-        self.start()
+        self.launch()
         self.start_flags = []
         self.client  # noqa: B018  # Several threads will share the client, so it must exist before them.
 

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cluster of etcd whose binaries are being replaced."""
 
-from harness.adoption import start_keyway, stop_together, wait_all_ready
-from harness.cluster import Cluster
+from harness.adoption import start_keyway, stop_together
+from harness.cluster import Cluster, wait_settled
 from harness.fault_matrix.row import Expected, Steps, row
 from harness.fault_matrix.scene import Scene
 
@@ -18,4 +18,4 @@ def voters_that_still_lack_keyway(scene: Scene) -> Steps:
     scene.expect_advice(finding, "Replace etcd on the remaining voters")
     for node in others:
         start_keyway(node)
-    wait_all_ready(scene.cluster)
+    wait_settled(scene.cluster)

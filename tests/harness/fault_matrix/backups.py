@@ -12,7 +12,7 @@ from harness.client import rpc
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.fault_matrix.row import Expected, Steps, row
-from harness.fault_matrix.scene import Scene, add_lines, make_leader, put, restart
+from harness.fault_matrix.scene import Scene, add_lines, put, restart
 from harness.mock_http import Request
 from harness.strict_s3 import StrictStore, error, secret_of
 
@@ -104,15 +104,13 @@ def leader_without_backups(scene: Scene) -> Steps:
     for node in (a, b):
         add_lines(node, *section)
     cluster.start()
-    make_leader(a)
+    cluster.move_leader(a)
     revision = wait_until_saved(a)
-    make_leader(c)
+    cluster.move_leader(c)
     put(c, b"unsaved")
-    stop = scene.keep_leader(c)
     finding = yield Expected("cluster", "on a, b, but the leader has none|on b, a, but the leader has none")
     wait_until("a reports the lag", lambda: a.metric("keyway_backup_unsaved_seconds"))
     wait_until("a reports what is restorable", lambda: a.metric("keyway_backup_saved_revision") >= revision)
-    stop()
     scene.expect_advice(finding, "Add the section")
     add_lines(c, *section)
     restart(c)
@@ -127,7 +125,6 @@ def backups_in_local_folders(scene: Scene) -> Steps:
     cluster.start()
     leader = cluster.leader()
     victim = next(node for node in cluster if node is not leader)
-    scene.keep_leader(leader)
     wait_until_saved(leader)
     add_lines(victim, *make_section(victim.directory / "backups"))
     restart(victim)
@@ -147,13 +144,13 @@ def empty_start_beside_the_backups(scene: Scene) -> Steps:
     wait_until_saved(node)
     node.kill()
     shutil.rmtree(node.data_dir)
-    node.start().wait_ready()
+    node.start()
     finding = yield Expected("cluster", "began empty")
     scene.expect_advice(finding, "keep all backup files", "snapshot restore FOLDER --config FILE --dry-run")
     likely = re.findall(r"--history=\w+", restore(node, folder, "--dry-run", code=3))[0]
     node.kill()
     restore(node, folder, likely, "--replace")
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"/app/color").kvs[0].value == b"blue"
 
 
@@ -184,7 +181,7 @@ def first_backup_unfinished(scene: Scene) -> Steps:
     is_repaired = threading.Event()
     scene.callback(is_repaired.set)
     store.respond = lambda request: store.serve(request) if is_repaired.wait() else None
-    node.start()
+    node.launch()
     finding = yield Expected("cluster", "has not finished or found a backup yet")
     scene.wait_for_diagnosis("a check could not run", lambda found: found.checks["backup"] == "could_not_run")
     scene.expect_advice(finding, "backup_taken")

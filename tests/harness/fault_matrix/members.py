@@ -32,7 +32,7 @@ def killed_member(scene: Scene) -> Steps:
     victim.kill()
     finding = yield Expected(victim.name, "^does not answer")
     scene.expect_advice(finding, START)
-    victim.start()
+    victim.launch()
 
 
 @row("member_down")
@@ -66,20 +66,20 @@ def two_of_three_down(scene: Scene) -> Steps:
     assert "member remove" not in str(found.findings)
     scene.expect_advice(finding, "Start members")
     for node in victims:
-        node.start()
+        node.launch()
 
 
 @row("no_quorum")
 def founders_never_started(scene: Scene) -> Steps:
     first, *others = scene.make_cluster(3)
-    scene.endpoints = [first.start().endpoint]
+    scene.endpoints = [first.launch().endpoint]
     finding = yield Expected("cluster", "1 of 3 voters answer", also=["member_down"])
     found = scene.wait_for_diagnosis("doctor answers", lambda found: found.findings)
     assert {subject for name, subject in found.list_causes() if name == "member_down"} == {"b", "c"}
     assert "member remove" not in str(found.findings)
     scene.expect_advice(finding, "Start members")
     for node in others:
-        node.start()
+        node.launch()
 
 
 @row("disk_stalled")
@@ -133,7 +133,6 @@ def isolated_member(scene: Scene) -> Steps:
 def broken_link_to_the_leader(scene: Scene) -> Steps:
     scene.make_linked_cluster()
     leader = scene.start().leader()
-    scene.keep_leader(leader)
     victim = next(node for node in scene.cluster if node is not leader)
     heal = scene.begin(scene.cluster.cut(victim, [leader]))
     yield Expected(victim.name, f"no contact with the leader {leader.name}.*is broken", witness=victim)
@@ -144,7 +143,6 @@ def broken_link_to_the_leader(scene: Scene) -> Steps:
 def broken_link_between_followers(scene: Scene) -> Steps:
     scene.make_linked_cluster()
     leader = scene.start().leader()
-    scene.keep_leader(leader)
     # A diagnosis names the pair in the order of the member list.
     first, second = sorted(set(scene.cluster) - {leader}, key=scene.cluster.member_id)
     heal = scene.begin(scene.cluster.cut(first, [second]))
@@ -184,7 +182,7 @@ def snapshot_over_a_slow_link(scene: Scene) -> Steps:
     links = cluster.list_links(victim)
     for relay in links:
         relay.bytes_per_s = SLOW_LINK_BYTES_PER_S
-    victim.start()
+    victim.launch()
     yield Expected(victim.name, r"snapshot: received .* of .* \(\d+%\), about \d+ s left")
     wait_until(
         "the progress in the log", lambda: re.search("snapshot_install_progress .* percent=", victim.log())
@@ -199,13 +197,13 @@ def damaged_store(scene: Scene) -> Steps:
     put_needle(scene.cluster, 20)
     assert node.stop() == 0
     assert flip(node.data_dir / "storage", NEEDLE + b"00010") > 0
-    node.start()
+    node.launch()
     scene.keep_sending(lambda: node.client.get(b"hay/00010"), 0.5)
     finding = yield Expected(node.name, "is damaged")
     scene.expect_advice(finding, "disaster-recovery.md")
     node.kill()
     recover(node)
-    node.start()
+    node.launch()
 
 
 def list_urls(*nodes: Any) -> list[str]:
@@ -218,7 +216,7 @@ def member_recovered_beside_the_majority(scene: Scene) -> Steps:
     member_id = scene.cluster.member_id(victim)
     victim.kill()
     recover(victim, "--force")
-    victim.start().wait_ready()
+    victim.start()
     scene.endpoints = list_urls(*scene.cluster)
     finding = yield Expected("cluster", f"^is split: .*{victim.endpoint}", is_exported=False)
     scene.expect_advice(finding, "replace the members")
@@ -276,8 +274,8 @@ def twin_with_the_same_url(scene: Scene) -> Steps:
 def node_that_was_never_added(scene: Scene) -> Steps:
     first, stranger = scene.make_cluster(2)
     first.initial_members, stranger.state = {first.name: first}, "existing"
-    first.start().wait_ready()
-    stranger.start()
+    first.start()
+    stranger.launch()
     scene.endpoints = list_urls(stranger)
     cause = ("not_joined", stranger.endpoint)
     scene.wait_for_diagnosis("it is named alone", lambda found: cause in found.list_causes())
@@ -287,7 +285,7 @@ def node_that_was_never_added(scene: Scene) -> Steps:
     wait_until("the log has the advised event", lambda: "waiting_for_cluster" in stranger.log())
     scene.endpoints = list_urls(first)
     scene.run_ctl("member", "add", stranger.name, f"--peer-urls={stranger.peer_url}")
-    stranger.wait_ready()
+    stranger.wait_settled()
     scene.endpoints = list_urls(first, stranger, scene.add_voter("c"))
 
 

@@ -98,7 +98,7 @@ def crash_loop(scene: Scene) -> Steps:
     for _ in range(3):
         time.sleep(10)  # The finding lasts twice as long as a run.
         node.kill()
-        node.start().wait_ready()
+        node.start()
     finding = yield Expected(node.name, r"^started 4 times .*\(3 after a crash")
     assert "without a clean shutdown" in scene.follow(finding, "events")
 

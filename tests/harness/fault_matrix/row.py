@@ -35,10 +35,6 @@ class Row:
     run: Callable[[Scene], Steps]
     is_long: bool  # The row runs only before a release.
 
-    @property
-    def area(self) -> str:
-        return self.run.__module__.rpartition(".")[2]
-
 
 ROWS: dict[str, Row] = {}
 

@@ -2,7 +2,6 @@
 """The clusters and clients of one row, and the actions of its operator."""
 
 import contextlib
-import json
 import os
 import re
 import shlex
@@ -12,7 +11,7 @@ from typing import Any
 
 from harness import paths, pki
 from harness.client import grpc, rpc
-from harness.cluster import Cluster, add_member, wait_until
+from harness.cluster import Cluster, add_member, promote_member, wait_until
 from harness.ctl import make_connection_flags, run_keywayctl
 from harness.doctor import MACHINE_FINDINGS, Diagnosis, Finding, diagnose
 from harness.faults import FaultyCluster
@@ -80,14 +79,7 @@ class Scene(contextlib.ExitStack):
             self.make_cluster(size, **options)
         self.cluster.start()
         self.wait_until_healthy()
-        # A member that joins serves before it has published its URL, by which `doctor` recognizes it after a fault.
-        wait_until("all members have published their client URLs", self.has_published_urls, LIMIT_S)
         return self.cluster
-
-    def has_published_urls(self) -> bool:
-        members = json.loads(self.run_ctl("member", "list", "-w", "json"))["members"]
-        published = {member.get("name") for member in members if member.get("clientURLs")}
-        return published >= {node.name for node in self.cluster}
 
     @property
     def flags(self) -> list[str]:
@@ -111,7 +103,7 @@ class Scene(contextlib.ExitStack):
         self.wait_for_diagnosis("doctor finds nothing", lambda found: not found.list_causes(ignored))
 
     def run_ctl(self, *arguments: object) -> str:
-        """Repeats a command until it succeeds, because an election or a slow fsync can fail one attempt."""
+        """Repeats a command until it succeeds, because the injected fault or a slow fsync can fail one attempt."""
 
         def attempt() -> Any:
             done = run_keywayctl(*self.flags, *arguments, code=None, cwd=self.cluster.directory)
@@ -157,10 +149,6 @@ class Scene(contextlib.ExitStack):
     def keep_writing(self, node: Any, interval_s: float = 0.1) -> Callable[[], None]:
         return self.keep_sending(lambda: node.client.put(b"/app/counter", b"1", timeout=3), interval_s)
 
-    def keep_leader(self, node: Any) -> Callable[[], None]:
-        """Undoes the elections that a busy machine causes, for a fault that depends on who leads."""
-        return self.keep_sending(lambda: node.metric("etcd_server_is_leader") or make_leader(node), 2)
-
     def begin(self, fault: contextlib.AbstractContextManager[Any]) -> Callable[[], None]:
         """Enters a fault, and returns the function that ends it."""
         stack = self.enter_context(contextlib.ExitStack())
@@ -182,10 +170,7 @@ class Scene(contextlib.ExitStack):
         join(self.cluster, node, via)
 
     def add_voter(self, name: str) -> Any:
-        node = add_member(self.cluster, name).start()
-        node.wait_serving()
-        self.run_ctl("member", "promote", f"{node.member_id:x}")
-        return node
+        return promote_member(add_member(self.cluster, name).start(), self.cluster.leader())
 
 
 def edit_config(node: Any, edit: Callable[[str], str] | None) -> None:
@@ -204,16 +189,7 @@ def add_lines(node: Any, *lines: str) -> None:
 
 def restart(node: Any) -> None:
     assert node.stop(90 * paths.SLOWNESS) == 0
-    node.start().wait_ready()
-
-
-def make_leader(node: Any) -> None:
-    def leads() -> bool:
-        request = rpc.MoveLeaderRequest(targetID=node.cluster.member_id(node))
-        node.cluster.leader().client.Maintenance.MoveLeader(request)
-        return node.cluster.leader() is node
-
-    wait_until(f"{node.name} leads", leads, interval=POLL_INTERVAL_S)
+    node.start()
 
 
 def put(node: Any, key: bytes, value: bytes = b"v") -> None:

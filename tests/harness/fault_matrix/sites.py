@@ -31,7 +31,7 @@ def standby_site_down(scene: Scene) -> Steps:
     _, west = start_sites(scene)
     west.kill()
     yield Expected("site west", "cannot be reached")
-    west.start()
+    west.launch()
 
 
 @row("standby_unusable")
@@ -40,11 +40,11 @@ def standby_without_a_copy(scene: Scene) -> Steps:
     sites = scene.make_sites(**SHORT_LOG)
     allow_late_reports(sites)
     east, west = sites.east[0], sites.west[0]
-    east.start().wait_ready()
+    east.start()
     write_backlog(east)
     outrun(east)
     sites.link.bytes_per_s = SLOW_LINK_BYTES_PER_S
-    west.start()
+    west.launch()
     finding = yield Expected("site west", "no reachable member with a complete store")
     wait_until(
         "the console names the member",
@@ -86,7 +86,7 @@ def old_site_returns(scene: Scene) -> Steps:
     east.kill()
     scene.endpoints = [west.endpoint]
     scene.run_ctl("site", "failover", "west", "--yes")
-    east.start()
+    east.launch()
     wait_until("the old site is fenced", lambda: east.metric("keyway_site_fenced") == 1)
     finding = yield Expected("site east", "is fenced", witness=west)
     scene.follow(finding, "site rejoin east", "--yes")

@@ -11,7 +11,7 @@ import pytest
 
 from harness import paths, pki
 from harness.client import Client, grpc, rpc
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.handmade import alone, configure, issue
 
 LOOPBACK = "subjectAltName=IP:127.0.0.1"
@@ -39,7 +39,7 @@ def serve(make_cluster, ca):
             "ca_file": ca.cert,
             **options,
         }
-        node = configure(make_cluster(1, start=False, tls="0").one, alone(), "https", auth=auth).start()
+        node = configure(make_cluster(1, start=False, tls="0").one, alone(), "https", auth=auth).launch()
         wait_until("the node is ready", lambda: "ready to serve client requests" in node.log())
         return node
 
@@ -220,13 +220,12 @@ def start_pair(make_cluster, transport, auth, host="127.0.0.1", **transport_opti
             "plugin": transport,
             "listen_urls": [f"https://127.0.0.1:{node.peer_port}"],
         }
-        configure(node, members, auth=options, transport={**listen, **transport_options}).start()
+        configure(node, members, auth=options, transport={**listen, **transport_options}).launch()
     return list(cluster)
 
 
 def assert_replicates(nodes):
-    for node in nodes:
-        node.wait_ready()
+    wait_settled(nodes)
     nodes[0].client.put(b"key", b"value")
     assert nodes[-1].client.get(b"key").kvs[0].value == b"value"
 
@@ -377,7 +376,7 @@ def test_a_running_cluster_moves_from_plain_peers_to_tls(make_cluster, ca, trans
         update = rpc.MemberUpdateRequest(ID=cluster.member_id(node), peerURLs=[members[node.name]])
         wait_until("the URL is updated", functools.partial(other.client.Cluster.MemberUpdate, update))
         assert node.stop() == 0
-        configure(node, members, auth=options, transport={"plugin": transport}).start().wait_ready()
+        configure(node, members, auth=options, transport={"plugin": transport}).start()
         node.client.put(node.name.encode(), b"moved")
 
     listed = cluster.one.client.Cluster.MemberList(rpc.MemberListRequest()).members
@@ -391,7 +390,7 @@ def test_a_peer_may_begin_its_handshake_after_six_seconds(make_cluster, ca, tran
     own = issue(ca, "/CN=member", LOOPBACK)
     node = make_cluster(1, start=False, tls="0").one
     members = {"a": f"https://127.0.0.1:{node.peer_port}"}
-    configure(node, members, auth=peer_options(ca, own), transport={"plugin": transport}).start().wait_ready()
+    configure(node, members, auth=peer_options(ca, own), transport={"plugin": transport}).start()
     context = pki.ClientFiles(ca.cert, own).context()
     context.set_alpn_protocols(["h2"])
 
@@ -417,7 +416,7 @@ def test_a_wildcard_peer_listener_has_both_ip_families(make_cluster, transport, 
         "plugin": transport,
         "listen_urls": [f"http://{host}:{node.peer_port}" for host in hosts],
     }
-    configure(node, {"a": node.peer_url}, transport=listen).start().wait_ready()
+    configure(node, {"a": node.peer_url}, transport=listen).start()
 
     for host in ["127.0.0.1", "::1"] if has_ipv6() else ["127.0.0.1"]:
         socket.create_connection((host, node.peer_port), 10).close()
@@ -426,5 +425,5 @@ def test_a_wildcard_peer_listener_has_both_ip_families(make_cluster, transport, 
 @both_transports
 def test_the_only_member_may_have_port_zero(make_cluster, transport):
     node = make_cluster(1, start=False, tls="0").one
-    configure(node, {"a": "http://localhost:0"}, transport={"plugin": transport}).start()
+    configure(node, {"a": "http://localhost:0"}, transport={"plugin": transport}).launch()
     assert_replicates([node])

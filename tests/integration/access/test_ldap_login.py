@@ -31,7 +31,7 @@ def test_the_example_is_short():
 @pytest.fixture
 def directory(need, tmp_path):
     """Yields slapd's process and the example's socket."""
-    program = need(lambda: peers.go_build("webhook-ldap", ".", EXAMPLE))
+    program = need(peers.ldap_webhook)
     entries, path = slapd.format_entries(PASSWORDS, GROUPS), tmp_path / "s"
     entries = entries.replace("uid: ada\n", "uid: boss\nuid: ada\n")  # A second uid must not become the name.
     with (

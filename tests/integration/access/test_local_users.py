@@ -34,7 +34,7 @@ def give_away(path):
 
 
 def stopped_store(node):
-    node.start().wait_ready()
+    node.start()
     assert node.stop() == 0
     return node.data_dir / "storage"
 
@@ -45,7 +45,7 @@ def rewrite(store, to, engine="storage-lmdb"):
 
 
 def test_a_backup_is_not_given_to_who_has_made_the_folder_first(node, tmp_path):
-    node.start().wait_ready()
+    node.start()
     ctl("snapshot", "save", tmp_path / "s.db", node=node)
     theirs = tmp_path / "open" / "restore"
     theirs.mkdir(parents=True)
@@ -58,7 +58,7 @@ def test_a_backup_is_not_given_to_who_has_made_the_folder_first(node, tmp_path):
 
 
 def test_a_restore_creates_a_separate_log_for_the_owner_only_if_root_has_chosen_the_path(node, tmp_path):
-    node.start().wait_ready()
+    node.start()
     ctl("snapshot", "save", tmp_path / "s.db", "--allow-clear-text", node=node)
     assert node.stop() == 0
     shutil.rmtree(node.data_dir)

@@ -41,7 +41,7 @@ def test_https_url_without_certificates_is_accepted_only_beside_a_usable_url(mak
     request = rpc.MemberUpdateRequest(ID=member_id, peerURLs=[follower.peer_url, tls_url])
     assert tls_url in str(leader.client.Cluster.MemberUpdate(request))
     leader.kill()
-    leader.start()
+    leader.launch()
     wait_until("both members commit", lambda: leader.client.put(b"k", b"v"))
 
 
@@ -67,7 +67,7 @@ def test_cluster_of_two_survives_a_wrong_peer_url_and_takes_the_correction(make_
         update(node.peer_url)
         for each in cluster:
             each.client.put(b"k", b"corrected")
-    stopwatch.check(leader.client.status().raftTerm == term, "an update caused an election")
+    assert leader.client.status().raftTerm == term, "an update caused an election"
     assert [node.log().count("peer_lost") for node in cluster] == lost
 
 
@@ -95,7 +95,7 @@ def test_a_member_behind_a_firewall_says_that_the_others_do_not_reach_it(make_cl
     hidden = cluster.nodes["c"]
     hidden.peer_listen_port = free_port()
     for node in cluster:
-        node.start()
+        node.launch()
 
     words = ["not_reached_by=", "firewall", *(cluster.nodes[name].peer_url for name in "ab")]
     wait_until("it says so", lambda: any(all(word in line for word in words) for line in hidden.log().splitlines()))

@@ -14,7 +14,7 @@ import pytest
 from harness import oidc, paths, pki
 from harness.auth import log_in
 from harness.client import prefix_end, rpc
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.oidc_users import (
     DENIED,
     STATIC,
@@ -230,7 +230,7 @@ def test_a_set_without_a_usable_key_never_replaces_the_keys(make_cluster, key, t
             assert sum(reason in line and one.kid in line for line in skipped) == 1, skipped
         assert node.log().count("oidc_keys_loaded") == 1
         node.kill()
-        node.start()
+        node.launch()
         wait_until("the saved keys are in use", lambda: put(node, key.issue(issuer.url)) == "OK")
 
 
@@ -356,7 +356,7 @@ def test_cached_keys_work_while_the_issuer_is_down_even_after_a_restart(make_clu
 
         issuer.is_down = True
         node.kill()
-        node.start()
+        node.launch()
 
         wait_until("a token is accepted", lambda: put(node, key.issue(issuer.url)) == "OK")
         assert "oidc_refresh_failed" in node.log() and "HTTP status 503" in node.log()
@@ -374,7 +374,7 @@ def test_cached_keys_that_another_user_can_change_are_not_used(make_cluster, key
         node.kill()
         os.chown(tmp_path / "cache", 50000, 50000)
 
-        node.start()
+        node.launch()
 
         wait_until(
             "a refusal", lambda: "has not loaded the issuer's keys" in put(node, key.issue(issuer.url))
@@ -424,8 +424,7 @@ def test_external_identities_are_refused_until_the_upgrade_is_finalized(make_clu
     """An initial member that has not started keeps the cluster at version 1."""
     cluster = make_cluster(3, start=False, observers=static_section(tmp_path, key))
     a, b, c = cluster
-    for node in [a.start(), b.start()]:
-        node.wait_ready()
+    wait_settled([a.launch(), b.launch()])
     token = key.issue(STATIC)
     create = [rpc.WatchRequest(create_request={"key": b"a1"})]
 
@@ -435,7 +434,7 @@ def test_external_identities_are_refused_until_the_upgrade_is_finalized(make_clu
         in next(a.client.Watch.Watch(iter(create), metadata=[("token", token)])).cancel_reason
     )
 
-    c.start().wait_ready()
+    c.start()
     a.wait_for_log(" upgrade_finalized ")
     assert put(a, token) == "OK"
 

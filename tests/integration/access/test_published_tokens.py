@@ -36,7 +36,7 @@ def start_node(make_cluster, label, token, saved_token=None):
         (node.directory / "token").write_text(saved_token)
         plain = node.config
         node.config = lambda: plain().replace("[transport]\n", '[transport]\ntoken_file = "token"\n')
-    return node.start()
+    return node.launch()
 
 
 def admits_nodes(node):

@@ -9,6 +9,7 @@ import pytest
 
 from harness import paths
 from harness.auto import wait_for_log
+from harness.cluster import wait_settled
 from harness.versions import run_ctl
 
 
@@ -68,7 +69,7 @@ def test_an_hmac_secret_may_look_like_utf_16(tmp_path):
 def start_with_password_file(make_cluster, file):
     option = f'initial_root_password_file = "{file}"'
     node = make_cluster(1, of="keyway", start=False, tls="0", cluster_options=[option]).one
-    wait_for_log(node.start(), "ready to serve client requests")
+    wait_for_log(node.launch(), "ready to serve client requests")
     return node
 
 
@@ -108,7 +109,7 @@ def test_pem_files_that_were_saved_on_windows_and_joined_are_read(make_cluster):
         b"".join((node.tls_dir / name).read_bytes() for name in ("peer-ca.pem", "ca.pem"))
     )
 
-    node.start().wait_ready()
+    node.start()
 
     assert node.client.put(b"key", b"value").header.revision == 2
 
@@ -157,8 +158,7 @@ def test_members_whose_token_files_differ_in_line_ends_accept_each_other(make_cl
         (node.directory / "token").write_bytes(saved)
         text = node.config().replace("[transport]\n", '[transport]\ntoken_file = "token"\n')
         node.config = lambda text=text: text
-        node.start()
+        node.launch()
 
-    for node in cluster:
-        node.wait_ready()
+    wait_settled(cluster)
     assert cluster.one.client.put(b"key", b"value").header.revision == 2

@@ -55,7 +55,7 @@ def test_a_session_works_on_all_members_and_after_restarts_without_the_service(m
     for node in cluster:
         assert node.stop() == 0
     for node in cluster:
-        node.start()
+        node.launch()
 
     for node in cluster:
         wait_until("the session is accepted", lambda node=node: put(node, session) == "OK")
@@ -149,7 +149,7 @@ def test_a_member_that_starts_without_a_quorum_forwards_no_password(make_cluster
         first.client.Auth.UserAdd(rpc.AuthUserAddRequest(name="new", password="of new"), metadata=root)
         first.stop()
         second.stop()
-        stale.start()
+        stale.launch()
 
         def log_in_locally(name, password):
             request = rpc.AuthenticateRequest(name=name, password=password, allowLocal=True)

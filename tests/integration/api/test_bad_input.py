@@ -256,7 +256,7 @@ def test_garbage_on_every_port_harms_nothing(make_cluster, stopwatch):
 
     for node in cluster:
         still_serves(node)
-    stopwatch.check(cluster.leader() is leader, "garbage caused an election")
+    assert cluster.leader() is leader, "garbage caused an election"
     grown = resident_bytes(leader.pid) - memory
     assert grown < 200 * 2**20 * paths.SLOWNESS, f"garbage made the node grow by {grown >> 20} MiB"
 
@@ -403,7 +403,7 @@ def test_failed_start_leaves_nothing_half_running(make_cluster, kind):
     second.data_dir = second.directory / "data"
     second.log_path = cluster.log_directory / "second.log"
     second.initial_members = {"a": second}
-    second.start()
+    second.launch()
     try:
         assert second.wait_exit() not in (0, None)
     finally:

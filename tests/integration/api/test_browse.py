@@ -101,7 +101,7 @@ def test_requests_are_limited_and_bad_ones_are_explained(make_cluster):
     for number in range(20):
         node.client.put(b"large/%02d" % number, b"x" * (1 << 20) + b"needle")
     node.stop()  # After the restart, the search has to read the values from the engine.
-    node.start().wait_ready()
+    node.start()
 
     assert len(send(node.endpoint, LIST, {}).json["entries"]) == 200
     assert len(send(node.endpoint, LIST, {"limit": 4_000_000_000}).json["entries"]) == 1000

@@ -29,7 +29,7 @@ def make_node(make_cluster, kind):
         config, api = node.config, 'plugin = "api-etcd"'
         node.config = lambda: config().replace(api, f'{api}\nclient_buffer_bytes = "32MiB"')
         node.wrapper = list(wrapper)
-        node.start().wait_ready()
+        node.start()
         return node
 
     return make

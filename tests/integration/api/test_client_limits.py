@@ -13,7 +13,7 @@ import pytest
 
 from harness import paths
 from harness.client import Client, grpc, prefix_end, rpc
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.console_api import add_reader, b64, log_in, require_login, send
 from harness.ctl import ctl_at as ctl
 from harness.ctl import run_ctl
@@ -28,8 +28,7 @@ WAITING = "keyway_admission_waiting_requests"
 def start(make_cluster):
     def start_cluster(size, **options):
         cluster = make_cluster(size, of="keyway", tls="0", **options)
-        for node in cluster:
-            node.wait_published()
+        wait_settled(cluster)
         return cluster
 
     return start_cluster
@@ -282,7 +281,7 @@ def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(make_cluster):
     assert node.stop() == 0
     assert waiting.exception().code() == grpc.StatusCode.UNAVAILABLE
 
-    node.start().wait_ready()
+    node.start()
     node.client.put(b"/slow/debt", b"v" * 3000)
     waiting = start_put(node.client, b"/slow/1")
     wait_for_metric(node, WAITING, 1)
@@ -303,7 +302,7 @@ def test_a_restored_cluster_enforces_the_rules(start, make_cluster, label, tmp_p
     restored.directory.mkdir(parents=True)
     restored.config_path.write_text(restored.config())
     ctl(node, "snapshot", "restore", tmp_path / "backup.db", "--config", restored.config_path)
-    restored.start().wait_ready()
+    restored.start()
 
     assert "/slow/, -, 1 B, -, in 2h" in ctl(restored, "limit", "list", "-w", "simple")
     restored.client.put(b"/slow/debt", b"v" * 3000)

@@ -35,7 +35,7 @@ def make_node(make_cluster):
 
 
 def start(node):
-    node.start().wait_ready()
+    node.start()
     return node
 
 
@@ -100,7 +100,7 @@ def test_a_probe_port_is_never_merged_with_a_client_port(make_node):
     url = f"http://127.0.0.1:{free_port()}"
     node = make_node({"probe_listen": [url]})
     node.more_client_urls = [url]
-    assert node.start().wait_exit() != 0
+    assert node.launch().wait_exit() != 0
     assert f"cannot listen on {url}: Address already in use" in node.log()
 
 

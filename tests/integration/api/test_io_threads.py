@@ -23,7 +23,7 @@ def start_node(make_cluster, threads, tls, more_urls=()):
     node.config = lambda: (
         config().replace("io_threads = 4\n", "").replace("[[api]]\n", f"[[api]]\nio_threads = {threads}\n")
     )
-    node.start().wait_ready()
+    node.start()
     return node
 
 

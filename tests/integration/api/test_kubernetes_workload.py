@@ -109,7 +109,7 @@ def test_background_traffic_keeps_its_history_and_survives_restarts(make_cluster
         killed = time.monotonic()
         node.kill()
         node.close_client()
-        node.start().wait_ready()
+        node.start()
         load.allow_compactions()
         wait_until("the generator compacts", lambda: not has_history())
         figures = load.stop()

@@ -12,7 +12,7 @@ import pytest
 from harness import paths, peers
 from harness.backups import restore
 from harness.client import grpc, rpc
-from harness.cluster import EtcdNode, outrun, wait_until
+from harness.cluster import EtcdNode, outrun, wait_settled, wait_until
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.ctl import ctl
 from harness.migration import start_migration
@@ -68,12 +68,12 @@ def test_the_largest_value_reaches_members_by_log_and_by_snapshot(
     absent.kill()
     follower.client.put(b"forwarded", value, timeout=60)
     assert read_refusal(follower.client.put, b"k", value + bytes(200)) == TOO_LARGE
-    absent.start().wait_ready()
+    absent.start()
     assert read_value(absent, b"forwarded") == value
 
     absent.kill()
     outrun(leader, follower)
-    absent.start().wait_ready()
+    absent.start()
     wait_until("a snapshot was sent", lambda: any("sent database snapshot" in each.log() for each in cluster))
     assert read_value(absent, b"forwarded") == value
     cluster.hashes_agree()
@@ -84,7 +84,7 @@ def test_a_small_member_takes_ten_megabytes_in_every_encoding(make_cluster):
     node = make_cluster(1, start=False, tls="0", limits=make_limit(10)).one
     # The memory of a sanitizer counts toward the limit.
     node.wrapper = ["env", f"KEYWAY_MEMORY_LIMIT={128 * paths.SLOWNESS}MiB"]
-    node.start().wait_ready()
+    node.start()
     value = make_value(10)
     node.client.put(b"k", value)
     node.client.KV.Put(rpc.PutRequest(key=b"k", value=bytes(len(value))), compression=grpc.Compression.Gzip)
@@ -93,7 +93,7 @@ def test_a_small_member_takes_ten_megabytes_in_every_encoding(make_cluster):
         assert base64.b64decode(json.load(response)["prev_kv"]["value"]) == bytes(len(value))
 
     node.kill()
-    node.start().wait_ready()
+    node.start()
     create = rpc.WatchCreateRequest(key=b"k", start_revision=2, prev_kv=True)
     responses = node.client.Watch.Watch(iter([rpc.WatchRequest(create_request=create)]), timeout=60)
     events = (event for response in responses for event in response.events)
@@ -118,7 +118,7 @@ def test_large_values_survive_backups_and_a_rewind(make_cluster, tmp_path, label
     for name, sources in {"files": [full, increment], "continuous": [continuous]}.items():
         copy = make_cluster(1, start=False, name=f"{label}-{name}", tls="0", encryption="0").one
         restore(copy, *sources)
-        copy.start().wait_ready()
+        copy.start()
         assert read_value(copy, b"k") == second
         assert copy.client.KV.Range(rpc.RangeRequest(key=b"k", revision=revision)).kvs[0].value == first
 
@@ -149,12 +149,11 @@ def test_a_migration_copies_and_follows_large_values(make_cluster, need, label, 
 def test_large_writes_wait_for_the_finalization(make_cluster):
     """A founder that has not started keeps the cluster at version 1."""
     a, b, c = make_cluster(3, start=False, limits=make_limit(10))
-    for node in [a.start(), b.start()]:
-        node.wait_ready()
+    wait_settled([a.launch(), b.launch()])
     for node in (a, b):
         assert NEEDS_VERSION in read_refusal(node.client.put, b"k", make_value(4))
         node.client.put(b"k", make_value(3))
-    c.start().wait_ready()
+    c.start()
     wait_until("the finalization", lambda: all("upgrade_finalized" in node.log() for node in (a, b, c)))
     b.client.put(b"k", make_value(4))
 
@@ -169,7 +168,7 @@ def test_a_member_of_release_0_4_gets_no_large_entry_and_no_large_setting(make_c
     def upgrade(node):
         assert node.stop() == 0
         node.program = None
-        node.start().wait_ready()
+        node.start()
 
     wait_until("version 5", lambda: "Cluster version 5." in run_ctl(a.endpoint, "cluster", "version"))
     cluster.options["limits"] = make_limit(10)

@@ -33,7 +33,7 @@ def make_node(make_cluster: Any, kind: str) -> Callable[[int], Any]:
     def make(limit_mib: int) -> Any:
         node = make_cluster(1, start=False, of="keyway", storage="lmdb", check="cheap").one
         node.wrapper = ["env", f"KEYWAY_MEMORY_LIMIT={limit_mib}MiB"]
-        node.start().wait_ready()
+        node.start()
         return node
 
     return make
@@ -85,7 +85,7 @@ def test_a_large_delete_needs_little_memory_and_watches_lose_nothing(
 
     digest = node.client.hash_kv().hash
     node.kill()
-    node.start().wait_ready()
+    node.start()
     assert node.client.hash_kv().hash == digest
     assert (
         node.client.KV.Range(rpc.RangeRequest(**BLUE, count_only=True, revision=revision - 1)).count
@@ -193,7 +193,7 @@ def test_the_guard_and_the_defaults_follow_a_changed_limit(make_cluster: Any) ->
     """An rlimit stands in for the container's limit, because changing it needs no privileges."""
     node = make_cluster(1, start=False, of="keyway", storage="lmdb", check="cheap", tls="0").one
     node.wrapper = ["env", "KEYWAY_MEMORY_LIMIT="]
-    node.start().wait_ready()
+    node.start()
     initial_bytes = node.metric("keyway_memory_limit_bytes")
     status = pathlib.Path(f"/proc/{node.pid}/status").read_text()
     limit_mib = (int(re.findall(r"VmData:\s+(\d+)", status)[0]) >> 10) + 100
@@ -220,7 +220,7 @@ def test_the_guard_and_the_defaults_follow_a_changed_limit(make_cluster: Any) ->
 def test_a_member_survives_its_limit_on_addresses(make_cluster: Any) -> None:
     node = make_cluster(1, start=False, of="keyway", storage="lmdb", check="cheap", tls="0").one
     node.wrapper = ["env", "KEYWAY_MEMORY_LIMIT=", "prlimit", f"--as={1 << 30}"]
-    node.start().wait_ready()
+    node.start()
     with pytest.raises(grpc.RpcError, match="near its memory limit"):
         for number in range(20_000):
             node.client.put(b"%05d" % number + bytes(60_000), b"")

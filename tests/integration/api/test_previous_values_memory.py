@@ -134,7 +134,7 @@ def test_puts(cluster: Any) -> None:
     assert leader.client.KV.Txn(nest(keep), timeout=TIMEOUT_S).header.revision == start
     # The crash makes this member apply the entry again, unless its store has it already.
     leader.kill()
-    leader.start()
+    leader.launch()
     wait_until("the cluster serves", leader.client.revision, TIMEOUT_S)
     assert all(next(single).events[0].kv.value == VALUE for single in singles)
     assert next(live).compact_revision == start + 1
@@ -165,7 +165,7 @@ def test_watches_of_one_revision(cluster: Any, cause: str) -> None:
         return
 
     follower.stop()
-    follower.start().wait_ready()
+    follower.start()
     Watches(follower, revision).check(revision)
     with open_json_watch(follower, PART, revision) as lines:
         assert count_json_events(lines) == 70

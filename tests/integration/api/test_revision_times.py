@@ -54,13 +54,13 @@ def test_times_are_exact_survive_a_crash_and_end_with_their_store(make_cluster):
     file = node.data_dir / "revision-times"
     wait_until("the last note is saved", lambda: file.exists() and file.read_bytes()[-28] == revision)
     node.kill()
-    node.start().wait_ready()
+    node.start()
     check_versions(node, times)
 
     node.stop()
     for name in ("storage", "log"):
         shutil.rmtree(node.data_dir / name)
-    node.start().wait_ready()
+    node.start()
     write_versions(node, "uvwxyz")
     assert "knows no revision" in run_ctl(node, "get", "k", "--time", times["b"], code=1).stderr
 
@@ -70,7 +70,7 @@ def test_a_member_that_was_down_gets_the_times_from_its_peers(make_cluster):
     late = cluster.followers()[0]
     late.stop()
     times = write_versions(cluster.leader(), "abc")
-    late.start().wait_ready()
+    late.start()
     # A response leaves out the times of a peer that takes more than a second to report them.
     exact = [(0, value + "\n", "") for value in times]
     wait_until("the peers report", lambda: [read_version(late, each) for each in times.values()] == exact)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from harness.client import grpc, rpc
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.console_api import add_reader, log_in, require_login, send
 from harness.ctl import ctl_at as ctl
 from harness.ctl import make_ctl_command, run_ctl
@@ -26,8 +26,7 @@ Start = Callable[..., Any]
 def start(make_cluster: Start) -> Start:
     def start_cluster(size: int, **options: Any) -> Any:
         cluster = make_cluster(size, of="keyway", tls="0", **options)
-        for node in cluster:
-            node.wait_published()
+        wait_settled(cluster)
         return cluster
 
     return start_cluster
@@ -83,7 +82,7 @@ def test_an_automatic_alarm_ends_after_a_restart_with_more_space(start: Start) -
     ctl(node, "settings", "set", "limits.auto_disarm", "false")
     ctl(node, "settings", "set", "limits.quota_bytes", "1GiB")
     node.stop()
-    node.start().wait_ready()
+    node.start()
     assert "NOSPACE" in ctl(node, "alarm", "list")
     ctl(node, "settings", "reset", "limits.auto_disarm")
     wait_until("the alarm ends", lambda: ctl(node, "alarm", "list") == "", interval=0.2)

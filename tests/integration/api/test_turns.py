@@ -394,7 +394,7 @@ def turns_of_members(cluster):
     loadgen.run(leader.endpoint, "--mode", "grant", "-c", 10, "-m", 20, "--count", MILLION)
     outrun(leader)
 
-    behind.start().wait_ready()
+    behind.start()
     wait_until("the snapshot is there", lambda: behind.client.get(b"k%08d" % (3 * MILLION // 10 - 1)).count == 1, 60)
     turns = {node.name: longest_turn_ms(node) for node in cluster}
     assert "applied snapshot" in behind.log()

@@ -21,7 +21,7 @@ def node(make_cluster):
     node = make_cluster(1, of="keyway", start=False, check="cheap").one
     config, api = node.config, 'plugin = "api-etcd"'
     node.config = lambda: config().replace(api, f'{api}\nclient_buffer_bytes = "32MiB"')
-    node.start().wait_ready()
+    node.start()
     for i in range(LARGE_KEYS):
         node.client.put(b"large/%02d" % i, bytes(MIB))
     return node

@@ -53,7 +53,7 @@ def test_watch_of_many_megabytes_reaches_a_client_with_grpcs_default_limit(make_
         pytest.skip("etcd answers with up to 1,000 old revisions at once, whatever their size")
     node = make_cluster(1, start=False, election_ms=30_000).one  # The stalled puts must not time out.
     stall, _ = node.flush_switches()
-    node.start().wait_ready()
+    node.start()
     first = node.client.revision() + 1
     create = {"key": b"k", "prev_kv": True, "start_revision": first if past else 0}
     responses = None if past else watch(channel(node), **create)
@@ -83,7 +83,7 @@ def test_progress_does_not_speak_for_a_watch_that_was_created_after_the_question
     node = make_cluster(1).one
     node.client.put(b"b", b"v")
     node.stop()  # History that has to be read from the store takes longer.
-    node.start().wait_ready()
+    node.start()
     with node.connect() as connection, connection.makefile("rb") as frames:
 
         def send(*requests):
@@ -119,7 +119,7 @@ def test_ten_thousand_time_outs_leave_the_watches_of_their_connection(make_clust
         pytest.skip("about Keyway's bounds")
     node = make_cluster(1, start=False).one
     stall, _ = node.flush_switches()
-    node.start().wait_ready()
+    node.start()
     shared = channel(node)
     responses = watch(shared, key=b"k")
     put = shared.unary_unary("/etcdserverpb.KV/Put", response_deserializer=rpc.PutResponse.FromString)

@@ -80,7 +80,7 @@ def etcd_with_writes_in_its_log(make_cluster, label):
     old = make_cluster(1, of="etcd", start=False, name=f"{label}-etcd", tls="0").one
     command = old.command()
     old.command = lambda: [*command, "--backend-batch-interval=1h"]
-    old.start().wait_ready()
+    old.start()
     for number in range(10):
         old.client.put(b"k/%d" % number, b"v")
     return old
@@ -97,11 +97,11 @@ def test_import_does_not_lose_what_only_the_log_of_a_crashed_etcd_has(make_clust
         said = restore(target, source, command=("import",), code=3)
         assert "lacks the latest writes" in said and "Start that etcd again and stop it cleanly" in said
     assert not target.data_dir.exists()
-    old.start().wait_ready()
+    old.start()
     old.stop()
     restore(target, old.data_dir, command=("import",))
 
-    target.start().wait_ready()
+    target.start()
     assert everything(target.client) == before
 
 
@@ -285,7 +285,7 @@ def test_an_increment_does_not_destroy_what_it_follows(make_cluster, label, tmp_
         save_all()  # A week later: old increments make room.
         target = make_cluster(1, start=False, name=f"{label}-target", tls="0").one
         restore(target, *[f"{folder}/{name}" for name in chain], env=store.environment)
-    target.start().wait_ready()
+    target.start()
     assert target.client.get(b"k").kvs[0].value == b"3.inc"
 
 
@@ -362,7 +362,7 @@ def test_a_backup_becomes_a_member_without_a_configuration(make_cluster, tmp_pat
     said = ctl(*restore_line, "--initial-advertise-peer-urls", node.peer_url)
     assert f'write [log] dir = "{log}"' in said
 
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"k").kvs[0].value == b"1"
 
 

@@ -69,14 +69,14 @@ def end_ambiguity(node: Any, folder: pathlib.Path, own: str) -> None:
 def test_an_idle_member_shows_its_rollback(node: Any, folder: pathlib.Path, tmp_path: pathlib.Path) -> None:
     node.stop()
     image = shutil.copytree(node.data_dir, tmp_path / "image")
-    node.start().wait_ready()
+    node.start()
     revision = node.client.put(b"/app/color", b"abandoned").header.revision
     wait_until_saved(node)
     node.stop()
     shutil.rmtree(node.data_dir)
     shutil.copytree(image, node.data_dir)
 
-    node.start().wait_ready()
+    node.start()
 
     own = check_refusal(node, folder)
     rewind = run_ctl(node, "rewind", "/app/", f"--revision={revision}", "--from", folder, "--yes", code=1)
@@ -136,7 +136,7 @@ def test_a_destination_of_release_0_5_continues_without_a_gap(make_cluster: Any,
         files = set(folder.iterdir())
         assert preview_revision(folder) == 4
         set_clock_after(node, next(folder.glob("*.db")).name)
-        node.start().wait_ready()
+        node.start()
         wait_until_saved(node)
 
         assert {file.suffix for file in set(folder.iterdir()) - files} == {".seg"}

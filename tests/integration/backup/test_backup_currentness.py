@@ -32,8 +32,7 @@ def test_a_member_that_is_cut_off_is_the_last_choice(label: str, tmp_path: pathl
             stale.wait_for_log("member_impaired")
 
             for number in range(len(commands)):
-                # An election on a busy machine can leave no member current for a moment.
-                wait_until("a current backup", lambda n=number: not save([stale, current], n)[1])
+                assert not save([stale, current], number)[1]
                 file = tmp_path / f"2-{number}"
                 assert json.loads(ctl("snapshot", "status", file, "-w", "json"))["revision"] >= new
 

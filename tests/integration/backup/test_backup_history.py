@@ -36,7 +36,7 @@ def restart_from(node, *files):
     node.close_client()
     shutil.rmtree(node.data_dir, ignore_errors=True)
     restore(node, *files)
-    node.start().wait_ready()
+    node.start()
 
 
 def write_history(node, value):
@@ -90,7 +90,7 @@ def test_the_schedule_starts_a_new_chain_only_for_another_history(make_cluster, 
     wait_until("a segment", lambda: wait_for_backup(node, to).endswith(".seg"))
     node.stop()
     node.close_client()
-    node.start().wait_ready()
+    node.start()
     assert wait_for_backup(node, to).endswith(".seg")
     assert "backup_is_full" not in node.log()
     lost, revision = list_backups(to), node.client.revision()
@@ -105,7 +105,7 @@ def test_the_schedule_starts_a_new_chain_only_for_another_history(make_cluster, 
     node.stop()
     node.close_client()
     node.cluster.options["observers"] = schedule
-    node.start().wait_ready()
+    node.start()
     node.client.put(b"later", b"1")
     wait_for_backup(node, to)
     assert wait_for_backup(node, to).endswith(".seg")

@@ -74,7 +74,7 @@ def test_saving_begins_anew_where_nobody_can_go_on(node, make_cluster, need, lab
     stopped.kill()
     stopped.wait()
     node.stop()
-    node.start().wait_ready()
+    node.start()
     save(node.endpoint, file)
     assert list(tmp_path.iterdir()) == [file]
 

@@ -58,7 +58,7 @@ def test_the_newest_stay_and_one_becomes_a_new_cluster(make_cluster, tmp_path, l
     # No further chain may begin while the files are counted.
     node.stop()
     node.cluster.options["observers"] = section(to, 'full_every = "1h"', keep=2)
-    revision = node.start().wait_ready().header.revision
+    revision = node.start().client.revision()
     wait_until("the last chain has begun", has_new_segment, interval=0.2)
     wait_until("two chains are left", lambda: len({name.split("-")[2] for name in set(names_in(to)) - {"mine.db", foreign}}) == 2)
     node.stop()
@@ -69,7 +69,7 @@ def test_the_newest_stay_and_one_becomes_a_new_cluster(make_cluster, tmp_path, l
     assert len(labels) == 2 and set(names_in(to)) == {*kept, *labels, "mine.db", foreign}  # No .part is left either.
     copy = make_cluster(1, start=False, name=f"{label}-copy", tls="0").one
     restore(copy, *[to / name for name in chain(kept)])
-    copy.start().wait_ready()
+    copy.start()
     assert everything(copy.client)[0] == int(NAME.fullmatch(kept[-1])[1])
 
 
@@ -91,7 +91,7 @@ def test_a_restart_brings_no_backup_forward_and_loses_none(make_cluster, tmp_pat
     assert [name.rpartition(".")[2] for name in kept] == ["label", "db"]
 
     node.stop()
-    node.start().wait_ready()
+    node.start()
     assert wait_until("it has looked what is there", lambda: last_success(node)) == first
     assert names_in(to) == kept
 
@@ -99,7 +99,7 @@ def test_a_restart_brings_no_backup_forward_and_loses_none(make_cluster, tmp_pat
     an_hour_ago = time.strftime("%Y%m%dT%H%M%S", time.gmtime(first - 3600))
     for name in kept:
         (to / name).rename(to / re.sub(r"\d{8}T\d{6}", an_hour_ago, name))
-    node.start().wait_ready()
+    node.start()
     wait_until("the one that was missed", lambda: len(list_backups(to)) == 2)
 
 
@@ -165,7 +165,7 @@ def test_who_has_put_a_file_in_its_place_reads_no_backup(make_cluster, tmp_path)
         os.chown(part, 65534, 65534)
 
     with part.open("rb") as somebodys:
-        node.start().wait_ready()
+        node.start()
         wait_until("the next one", lambda: list_backups(to)[-1] != last)
         node.stop()
         assert somebodys.read() == b""
@@ -209,7 +209,7 @@ def test_a_bucket_keeps_the_newest_and_one_becomes_a_new_cluster(make_cluster, s
     copy = make_cluster(1, start=False, name=f"{label}-copy", tls="0").one
     restore(copy, *[f"s3://{BUCKET}/some/folder/{name}" for name in chain(kept)], env=store.environment)
     assert not list(copy.directory.rglob("keyway-backup-*"))
-    copy.start().wait_ready()
+    copy.start()
     assert everything(copy.client)[0] == int(NAME.fullmatch(kept[-1])[1])
 
 

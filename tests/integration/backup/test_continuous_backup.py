@@ -12,7 +12,7 @@ import pytest
 from harness import stored_data
 from harness.backups import hash_at, restore
 from harness.client import rpc
-from harness.cluster import wait_until
+from harness.cluster import start_together, wait_until
 from harness.continuous_backup import make_section, set_clock_after, wait_until_saved
 from harness.ctl import ctl
 from harness.doctor import wait_for_doctor
@@ -40,7 +40,7 @@ def restore_copy(make_cluster, label):
             shutil.copy(key, cluster.master_key_file)
         copies.append(cluster.one)
         restore(cluster.one, source, *arguments, **options)
-        cluster.one.start().wait_ready()
+        cluster.one.start()
         return cluster.one
 
     return run
@@ -106,7 +106,7 @@ def test_an_encrypted_chain_survives_compaction_and_a_crash(bucket, make_cluster
     wait_until("the lag is measured", lambda: node.metric("keyway_backup_unsaved_revisions") == 6)
     wait_until("the lag has an age", lambda: node.metric("keyway_backup_unsaved_seconds") >= 2)
     node.kill()
-    node.start().wait_ready()
+    node.start()
     wait_until("the upload fails", lambda: node.metric("keyway_backup_last_failure_timestamp_seconds"))
     bucket.unblock()
     wait_until_saved(node)
@@ -125,7 +125,7 @@ def test_an_idle_cluster_uploads_nothing_even_after_a_restart(make_cluster, to):
     names = list_finished_files(to)
 
     node.stop()
-    node.start().wait_ready()
+    node.start()
     first = wait_until("it has resumed", lambda: node.metric("keyway_backup_last_success_timestamp_seconds"))
     wait_until(
         "it has looked again", lambda: node.metric("keyway_backup_last_success_timestamp_seconds") > first
@@ -206,7 +206,7 @@ def test_a_destination_that_hangs_does_not_prevent_a_stop(bucket, make_cluster):
 def test_a_new_leader_continues_the_chain_in_a_bucket_that_was_down(bucket, make_cluster, restore_copy):
     cluster = make_cluster(3, tls="0", observers=bucket.make_section())
     saved = wait_until_saved(cluster.leader())
-    # Any member may lead next, and an election during the first full backup causes a second one.
+    # Any member may lead next.
     wait_until(
         "all know of the upload",
         lambda: all(node.metric("keyway_backup_saved_revision") == saved for node in cluster),
@@ -255,7 +255,7 @@ def test_a_store_that_was_rolled_back_starts_its_own_chain(bucket, make_cluster,
     wait_until_saved(node)
     node.stop()
     shutil.copytree(node.data_dir, tmp_path / "earlier")
-    node.start().wait_ready()
+    node.start()
     node.client.put(b"key", b"lost")
     wait_until_saved(node)
     node.stop()
@@ -264,7 +264,7 @@ def test_a_store_that_was_rolled_back_starts_its_own_chain(bucket, make_cluster,
 
     # The other history passes the chain's end, with the same last revision, before it sees the destination.
     bucket.block()
-    node.start().wait_ready()
+    node.start()
     for key, value in [(b"key", b"kept"), (b"saved", b""), *[(b"more", b"")] * 9]:
         node.client.put(key, value)
     bucket.unblock()
@@ -356,7 +356,7 @@ def test_one_chain_outlasts_repeated_kills_while_records_are_held(bucket, make_c
     options = {"limits": ["[index]", "checkpoint_after = 20"], "observers": bucket.make_section()}
     cluster = make_cluster(3, tls="0", **options)
     wait_until_saved(cluster.leader())
-    base_count = bucket.count_bases()  # An election during the first full backup causes a second one.
+    base_count = bucket.count_bases()
     for turn in range(4):
         leader = cluster.leader(30)
         bucket.block()
@@ -368,10 +368,7 @@ def test_one_chain_outlasts_repeated_kills_while_records_are_held(bucket, make_c
         victims = list(cluster) if turn % 2 else [leader]
         for node in victims:
             node.kill()
-        for node in victims:
-            node.start()
-        for node in victims:
-            node.wait_ready(60)
+        start_together(victims)
         if turn != 1:
             bucket.unblock()
             wait_until_saved(cluster.leader(30))
@@ -404,7 +401,7 @@ def test_a_destination_of_release_0_4_continues_without_a_gap(label, restore_cop
         to, node = cluster.directory / "backups", cluster.one
         bases = list_bases(to)
         set_clock_after(node, bases[0])
-        node.start().wait_ready()
+        node.start()
         compact_all(node)
         wait_until_saved(node)
         ctl("cluster", "finalize", node=node)
@@ -425,7 +422,7 @@ def test_a_key_rotation_leaves_no_gap(make_cluster, to, restore_copy):
     key_file = node.cluster.master_key_file
     key_file.write_text(new_key() + key_file.read_text())
 
-    node.start().wait_ready()
+    node.start()
 
     wait_until("a second chain has started", lambda: node.log().count("backup_chain_started") == 2)
     assert "backup_gap" not in node.log()
@@ -452,7 +449,7 @@ def test_a_hung_mount_stops_only_the_backup(make_cluster, to):
                 ctl("settings", "set", "backup.hold_time_max", f"{hours}h", node=node)
                 wait_until("the lag grows", lambda: node.metric("keyway_backup_unsaved_seconds"))
                 assert node.stop() == 0
-                node.start().wait_ready()
+                node.start()
         finally:
             device.close()
             subprocess.run(["umount", "-l", "-c", to], check=True)

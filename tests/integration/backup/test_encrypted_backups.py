@@ -38,7 +38,7 @@ def restore_and_read(node, *arguments, **options):
     node.data_dir = node.data_dir.with_name(node.data_dir.name + "-restored")
     ctl("snapshot", "restore", *arguments, "--config", node.command()[-1], **options)
     assert find_secrets(read_files(node.data_dir)) == set()
-    node.start().wait_ready()
+    node.start()
     return read_all(node.client)
 
 
@@ -64,18 +64,18 @@ def test_scheduled_backups_to_a_directory_outlast_a_rotation(node, tmp_path):
     def list_names():
         return [path.name for path in tmp_path.glob("*") if path.suffix != ".part"]
 
-    node.start().wait_ready()
+    node.start()
     write_secrets(node.client)
     assert node.stop() == 0
     node.cluster.options["observers"] = section(tmp_path, 'full_every = "1h"')
-    node.start().wait_ready()
+    node.start()
     wait_for_full_backups(list_names, 1)
     node.client.put(b"secret-key/later", b"secret-value")
     contents, names = read_all(node.client), wait_for_segment(node, list_names)
     assert node.stop() == 0
     key_file = node.cluster.master_key_file
     key_file.write_text(new_key() + key_file.read_text())
-    node.start().wait_ready()
+    node.start()
     wait_for_full_backups(list_names, 2)  # No incremental backup follows one with another key.
     assert node.stop() == 0
     assert find_secrets(read_files(tmp_path)) == set()
@@ -89,7 +89,7 @@ def test_scheduled_backups_to_a_bucket_are_encrypted_unless_clear_ones_are_reque
         def list_names():
             return [name.removeprefix("bucket/") for name in list(store.objects)]
 
-        node.start().wait_ready()
+        node.start()
         write_secrets(node.client)
         assert node.stop() == 0
         access = [
@@ -98,14 +98,14 @@ def test_scheduled_backups_to_a_bucket_are_encrypted_unless_clear_ones_are_reque
             f's3_secret_key = "{secret_of("static")}"',
         ]
         node.cluster.options["observers"] = section("s3://bucket", 'full_every = "1h"', *access)
-        node.start().wait_ready()
+        node.start()
         wait_for_full_backups(list_names, 1)
         node.client.put(b"secret-key/later", b"secret-value")
         contents, names = read_all(node.client), wait_for_segment(node, list_names)
         assert node.stop() == 0
         assert find_secrets(store.objects | read_files(node.data_dir)) == set()
         node.encryption.append('backups = "clear"')
-        node.start().wait_ready()
+        node.start()
         wait_for_full_backups(list_names, 2)
         assert find_secrets(dict(store.objects)) == set(SECRETS)
         assert (
@@ -116,7 +116,7 @@ def test_scheduled_backups_to_a_bucket_are_encrypted_unless_clear_ones_are_reque
 
 @pytest.mark.slow
 def test_saving_encrypts_on_request_and_an_export_is_plain(node, tmp_path):
-    node.start().wait_ready()
+    node.start()
     write_secrets(node.client)
     key = f"--encryption-key-file={node.cluster.master_key_file}"
     full, increment, plain, exported = (
@@ -178,7 +178,7 @@ def test_stored_data_of_encryption_format_1_opens(node):
     def hash_contents():
         return stored_data.hash_contents(node.client, record["revision"], record["compact_revision"])
 
-    node.start().wait_ready()
+    node.start()
     assert hash_contents() == record["hash"]
     restore_and_read(node, node.cluster.directory / "full.db", node.cluster.directory / "next.inc")
     assert hash_contents() == record["hash"]

@@ -50,7 +50,7 @@ def test_a_damaged_value_restores_nothing_and_the_next_attempt_works(make_cluste
 
     restore(node, backup)
     assert "checksum does not match" in restore(node, damaged, code=3)
-    node.start().wait_ready()
+    node.start()
     assert hash_at(node, 41) == hash_at(source, 41)
 
 

@@ -65,7 +65,7 @@ def test_etcd_uses_the_free_pages_of_a_backup(make_cluster, need, label, tmp_pat
             client.put(b"later/%d" % number, bytes([number]) * VALUE_BYTES)
         client.KV.Compact(rpc.CompactionRequest(revision=revisions[300], physical=True))
     etcd.stop()
-    etcd.start().wait_ready()
+    etcd.start()
 
     assert status["revision"] == revisions[-1]
     for revision in (0, revisions[300]):

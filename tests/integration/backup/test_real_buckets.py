@@ -153,7 +153,7 @@ def test_backup_continues_while_deletions_are_refused(store, make_cluster, label
     assert any(request.method == "DELETE" for request in store.requests)
     copy = make_cluster(1, start=False, name=f"{label}-copy", tls="0").one
     restore(copy, "s3://backups", env=store.environment())
-    copy.start().wait_ready()
+    copy.start()
     assert everything(copy.client)[1] == everything(node.client)[1]
 
 
@@ -212,6 +212,6 @@ def test_locked_bucket_restores_backups_that_were_deleted_or_overwritten(need, m
         earlier = {**minio.environment, "AWS_S3_VERSION_AT": intact_at}
         copy = make_cluster(1, start=False, name=f"{label}-copy", tls="0").one
         restore(copy, to, env=earlier)
-        copy.start().wait_ready()
+        copy.start()
         assert everything(copy.client)[1] == expected[1]
         assert "unset it" in ctl("snapshot", "save", f"{to}/new.db", node=copy, env=earlier, code=1)

@@ -35,7 +35,7 @@ def copy_over(source, target):
 
 
 def assert_restored(node):
-    node.wait_ready()
+    node.wait_settled()
     assert node.client.get(b"key").kvs[0].value == b"value"
 
 
@@ -70,7 +70,7 @@ def test_a_refused_restore_does_not_block_the_next(make_cluster, backup):
 
     said = restore(node, backup)
 
-    assert_restored(node.start())
+    assert_restored(node.launch())
     assert int(said.split("Cluster ID: ")[1].split()[0], 16) == node.client.status().header.cluster_id
 
 
@@ -83,12 +83,12 @@ def test_a_killed_restore_does_not_block_the_next(make_cluster, backup):
         wait_until("the restore has written files", lambda: len(list(node.data_dir.glob("storage/*"))) > 1)
         assert "is running" in restore(node, backup, code=1)
         process.kill()
-    assert node.start().wait_exit() == 1
+    assert node.launch().wait_exit() == 1
     assert "Run the restore again" in node.log()
 
     restore(node, backup)
 
-    assert_restored(node.start())
+    assert_restored(node.launch())
     node.stop()
     assert "is not empty" in restore(node, backup, code=1)
 
@@ -107,14 +107,14 @@ def test_replace_keeps_the_earlier_data_and_needs_a_stopped_member_and_a_good_ba
     for _ in range(2):
         restore(node, backup, "--replace")
 
-    assert_restored(node.start())
+    assert_restored(node.launch())
     node.stop()
     earlier = node.data_dir.rename(node.directory / "earlier")
     node.data_dir.mkdir()
     for name in ("storage", "log"):
         assert (earlier / name / "removed-2").is_dir()
         (earlier / name / "removed-1").rename(node.data_dir / name)
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"newer").kvs
 
 
@@ -160,7 +160,7 @@ def test_replace_puts_the_earlier_data_back_after_a_failure(make_cluster, backup
     assert token.read_text() == "the earlier token"
     token.unlink()
     node.encryption = [f'key_file = "{node.cluster.master_key_file}"']
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"newer").kvs
 
 
@@ -196,7 +196,7 @@ def test_data_that_is_put_back_after_a_killed_restore_is_kept(make_cluster, back
 
     assert "is not empty" in restore(node, backup, code=1)
 
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"newer").kvs
 
 
@@ -207,7 +207,7 @@ def test_a_restore_keeps_other_files_in_the_directory_of_the_log(make_cluster, b
     kept = node.data_dir / "log/old/notes.txt"
     kept.parent.mkdir(parents=True)
     kept.write_text("mine")
-    node.start()
+    node.launch()
     if by_hand:
         wait_until("the node knows that it is empty", (node.data_dir / "empty-node").exists)
         node.stop()
@@ -223,14 +223,14 @@ def test_restore_from_succeeds_once_all_members_have_the_right_key(make_cluster,
     right_key.write_text(new_key())
     source = make_cluster(1, start=False, name=f"{label}-encrypted", tls="0").one
     restore(source, backup)
-    source.start().wait_ready()
+    source.start()
     ctl("snapshot", "save", tmp_path / "encrypted.db", f"--encryption-key-file={right_key}", node=source)
     source.stop()
     options = [f'restore_from = ["{tmp_path / "encrypted.db"}"]']
     cluster = make_auto_cluster(make_cluster, 3, tls="0", encryption="1", cluster_options=options)
     a, b, c = cluster
-    b.start()
-    c.start()
+    b.launch()
+    c.launch()
     assert "wrong master key" in start_and_fail(a, 1)
     assert b.stop() == 0
     wait_until("c knows that it is empty", (c.data_dir / "empty-node").exists)
@@ -249,7 +249,7 @@ def test_restore_from_succeeds_once_all_members_have_the_right_key(make_cluster,
 
 def test_a_manual_restore_follows_a_node_that_never_joined(make_cluster, backup):
     node, _ = make_auto_cluster(make_cluster, 2, tls="0")
-    node.start()
+    node.launch()
     wait_until("the node knows that it is empty", (node.data_dir / "empty-node").exists)
     assert "is not empty" in restore(node, backup, code=1)
     assert node.stop() == 0
@@ -296,7 +296,7 @@ def test_restore_from_fills_directories_on_other_disks(make_cluster, backup, tmp
         command = node.command
         node.command = lambda: [*inside, *command()]
 
-    assert_restored(node.start())
+    assert_restored(node.launch())
 
     for name in ("storage", "log"):
         assert {"lost+found", "LOCK"} < {path.name for path in (tmp_path / name).iterdir()}

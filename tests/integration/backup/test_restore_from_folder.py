@@ -256,11 +256,11 @@ def test_restore_from_refuses_to_choose_between_two_clusters(
     node.state, source = "auto", f'restore_from = ["{folder}"]'
 
     node.cluster_options = [source]
-    assert node.start().wait_exit(60) != 0
+    assert node.launch().wait_exit(60) != 0
     assert f"history {own}" in node.log() and f"history {other}" in node.log()
 
     node.cluster_options = [source, f'restore_flags = ["--history={own}"]']
-    node.start().wait_ready()
+    node.start()
     assert everything(node.client) == recording.marks["end"].state
 
 
@@ -307,11 +307,11 @@ def test_restore_from_takes_a_folder_and_a_time_but_no_dry_run(recording, make_c
     node.state = "auto"
     source = f'restore_from = ["{recording.folder}"]'
     node.cluster_options = [source, 'restore_flags = ["--dry-run"]']
-    assert node.start().wait_exit(60) != 0
+    assert node.launch().wait_exit(60) != 0
     assert "restore_flags has --dry-run" in node.log()
 
     node.cluster_options = [source, f'restore_flags = ["--time={mark.time}"]']
-    node.start().wait_ready()
+    node.start()
     assert everything(node.client) == mark.state
 
 

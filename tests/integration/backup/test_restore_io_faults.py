@@ -67,7 +67,7 @@ def check_reruns(target, command, expected, is_lasting):
             if left in served:
                 continue  # A node has already served the result of a rerun over these files.
             served.add(left)
-        target.start().wait_ready()
+        target.start()
         assert everything(target.client) == expected
         target.close()
     assert read_files(command[-1]) == source
@@ -93,7 +93,7 @@ def etcd(make_cluster, need, label, tmp_path):
     flags = ["--backend-batch-interval=1h"]
     node = make_cluster(1, of="etcd", start=False, name=f"{label}-etcd", tls="0", etcd_flags=flags).one
     node.data_dir = tmp_path / "etcd"
-    node.start().wait_ready()
+    node.start()
     node.client.put(b"key", b"value")
     return node
 

@@ -12,7 +12,7 @@ from harness.s3 import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore
 
 pytestmark = [pytest.mark.release, pytest.mark.usefixtures("keyway_only")]
 
-RHEL_8, RHEL_9, UBUNTU_22_04 = "7.61.1", "7.76.1", "7.81.0"
+RHEL_8, RHEL_9, UBUNTU_22_04 = peers.OLD_LIBCURLS.values()
 PLACE = f"s3://{BUCKET}/a folder/with+signs=ä"
 
 
@@ -50,7 +50,7 @@ def test_a_backup_is_saved_listed_and_restored(
     assert [each["name"] for each in json.loads(listed.stdout)] == ["one.db"]
     loaded = {line.split()[-1] for line in listed.stderr.splitlines() if "calling init" in line}
     assert {path for path in loaded if "/libcurl.so" in path} == {str(library)}
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"key-19").kvs[0].value == value
 
 

@@ -32,7 +32,7 @@ def node(make_cluster, folder):
 
 
 def save_a_write(node):
-    node.start().wait_ready()
+    node.start()
     revision = wait_until_saved(node)
     node.stop()
     return revision
@@ -97,7 +97,7 @@ def test_a_manual_backup_raises_the_bump_only_in_a_named_folder_or_the_destinati
     configure(node, [])
     shutil.rmtree(node.data_dir)
     restore(node, folder, *BUMP)
-    node.start().wait_ready()
+    node.start()
     ctl("snapshot", "save", folder / "manual.db", node=node)
     node.stop()
     (folder / "foreign.db").write_text("not a backup" * 100)
@@ -127,7 +127,7 @@ def test_manual_backups_of_two_histories_are_not_ranked_by_revision(make_cluster
     node.stop()
     shutil.rmtree(node.data_dir)
     restore(node, folder / "origin.db")
-    node.start().wait_ready()
+    node.start()
     revision = write_and_save("current.db", 3000)
 
     assert json.loads(ctl("snapshot", "restore", folder, "--dry-run", "-w", "json"))["revision"] == revision
@@ -144,7 +144,7 @@ def test_restore_from_bumps_above_an_earlier_restore(node, folder):
     node.state = "auto"
     node.cluster_options = [f'restore_from = ["{base}"]', f"restore_flags = {json.dumps(BUMP)}"]
 
-    assert node.start().wait_ready().header.revision == 3001
+    assert node.start().client.revision() == 3001
 
 
 def compare(*flags, timeout="60s"):

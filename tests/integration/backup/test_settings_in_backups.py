@@ -29,7 +29,7 @@ def raise_quota(node):
 
 
 def assert_in_force(node):
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"key").kvs[0].value == b"value"
     wait_until("the quota applies", lambda: node.metric("etcd_server_quota_backend_bytes") == 8 << 30)
     assert read_settings(node.endpoint) == SETTINGS

@@ -33,7 +33,7 @@ def list_owners(path):
 
 def write_key(node, key):
     """Starts the node, writes a key and kills it. Returns all keys, and the user that the process ran as."""
-    node.start().wait_ready()
+    node.start()
     node.client.put(key, b"1")
     keys = [pair.key for pair in node.client.KV.Range(rpc.RangeRequest(key=b"a", range_end=b"z")).kvs]
     with open(f"/proc/{node.pid}/status") as status:
@@ -136,7 +136,7 @@ def test_root_does_not_take_its_own_file_for_the_cluster_token(make_node, tmp_pa
     (node.data_dir / "cluster-token").symlink_to(tmp_path / "private")
     change_tree(node.data_dir, f"{SERVICE}:{SERVICE}")
 
-    assert node.start().wait_exit() == 1
+    assert node.launch().wait_exit() == 1
     assert f"cluster-token belongs to user {SERVICE}" in node.log()
 
 
@@ -149,7 +149,7 @@ def test_empty_member_folders_are_not_the_data_of_an_etcd(make_node):
     assert write_key(node, b"b")[0] == [b"a", b"b"]
 
     (node.data_dir / "member/snap/db").touch()
-    assert node.start().wait_exit() != 0
+    assert node.launch().wait_exit() != 0
     assert "holds the data of an etcd" in node.log()
 
 
@@ -160,7 +160,7 @@ def test_root_does_not_become_a_user_who_has_planted_a_lock_file(make_cluster):
     change_tree(node.data_dir, f"{OTHER}:{OTHER}")
     node.data_dir.parent.chmod(0o1777)
 
-    assert node.start().wait_exit() != 0
+    assert node.launch().wait_exit() != 0
     assert "any user could have created it" in node.log()
 
 
@@ -171,7 +171,7 @@ def test_root_does_not_close_a_backup_directory_to_its_group(make_cluster):
     change_tree(to, f"0:{GROUP}", "ug=rwX,o=")
     node.cluster.options["observers"] = ["[backup]", 'plugin = "backup"', f'to = "{to}"']
 
-    node.start()
+    node.launch()
 
     wait_until("a backup", lambda: list(to.glob("*.db")))
     assert to.stat().st_mode & 0o777 == 0o770
@@ -188,7 +188,7 @@ def test_backups_go_to_a_writable_directory_of_another_user(make_cluster):
     change_tree(node.data_dir, f"{SERVICE}:{SERVICE}")
     run_as(node, SERVICE)
 
-    node.start()
+    node.launch()
 
     (backup,) = wait_until("a backup", lambda: list(to.glob("*.db")))
     subprocess.run([paths.KEYWAYCTL, "snapshot", "status", backup], check=True, timeout=60)

@@ -17,17 +17,17 @@ def test_removed_node_that_lists_only_itself_does_not_bootstrap_again(make_clust
     cluster = make_auto_cluster(make_cluster, 1).start()
     a = cluster.one
     (b,) = add_auto_nodes(cluster, "b")
-    wait_for_voters(a, b.start())
+    wait_for_voters(a, b.launch())
     run_ctl(cluster.endpoints, "member", "prune", "--keep=b")
     wait_for_log(a, "removed_member_idle")
     with pytest.raises(grpc.RpcError, match="server stopped"):
         a.client.get(b"key")
     assert a.stop() == 0
 
-    wait_for_log(a.start(), "removed_data_set_aside")
+    wait_for_log(a.launch(), "removed_data_set_aside")
     for node in (b, a):
         node.kill()
-    a.start()
+    a.launch()
 
     def count_bootstraps():
         return a.log().count("cluster_bootstrapped")
@@ -41,7 +41,6 @@ def test_removed_node_that_lists_only_itself_does_not_bootstrap_again(make_clust
 def test_prune_moves_on_from_an_endpoint_that_is_a_learner(make_cluster):
     cluster = make_cluster(1, of="keyway")
     learner = add_member(cluster, "b").start()
-    learner.wait_serving()
     endpoints = f"{learner.endpoint},{cluster.one.endpoint}"
     assert "removed from cluster" in run_ctl(endpoints, "member", "prune", "--keep=a", "--timeout=90s")
 
@@ -59,8 +58,8 @@ def test_backup_with_authentication_disabled_is_not_restored_under_initial_auth(
         f'initial_root_password_file = "{tmp_path / "password"}"',
     ]
     node, other = make_auto_cluster(make_cluster, 2, tls="0", cluster_options=options)
-    other.start()
-    assert node.start().wait_exit() == 1
+    other.launch()
+    assert node.launch().wait_exit() == 1
     assert "would not protect the restored cluster" in node.log()
 
 

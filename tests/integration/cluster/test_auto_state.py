@@ -39,7 +39,7 @@ def test_cluster_bootstraps_and_replaces_its_leader_after_a_disk_loss(make_clust
     old_id = cluster.member_id(leader)
 
     lose_disk(leader)
-    leader.start()
+    leader.launch()
 
     wait_for_voters(*cluster)
     assert cluster.member_id(leader) != old_id
@@ -49,8 +49,8 @@ def test_cluster_bootstraps_and_replaces_its_leader_after_a_disk_loss(make_clust
 @pytest.mark.slow
 def test_nodes_wait_for_a_silent_member_and_say_so(make_cluster):
     a, b, c = make_auto_cluster(make_cluster, 3)
-    a.start()
-    b.start()
+    a.launch()
+    b.launch()
     wait_for_log(a, f"no response from c ({c.peer_url})")
     assert "cluster_bootstrapped" not in a.log() + b.log()
     assert [probe(a, path) for path in ("/keyway/alive", "/readyz", "/keyway/safe-to-stop")] == [
@@ -70,13 +70,13 @@ def test_lost_majority_waits_until_the_survivor_is_recovered(make_cluster):
     for node in (b, c):
         lose_disk(node)
     for node in (b, c):
-        node.start()
+        node.launch()
     wait_for_log(b, "the cluster has no leader")
     assert b.log().count("cluster_bootstrapped") == 1
 
     assert a.stop() == 0
     run_ctl(a.endpoint, "member", "recover", "--config", a.config_path, "--yes")
-    a.start()
+    a.launch()
     wait_for_voters(a, b, c)
     assert_has_value(b, c)
 
@@ -89,7 +89,7 @@ def test_cluster_grows_shrinks_and_grows_again_with_the_old_volumes(make_cluster
     cluster.one.client.put(b"key", b"value")
     added = add_auto_nodes(cluster, "xy")
     for node in added:
-        node.start()
+        node.launch()
     wait_for_voters(*cluster)
     cluster.move_leader(added[0])
     added[1].kill()  # It does not learn of its removal.
@@ -103,7 +103,7 @@ def test_cluster_grows_shrinks_and_grows_again_with_the_old_volumes(make_cluster
     assert added[0].stop() == 0
 
     for node in added:
-        node.start()
+        node.launch()
     wait_for_voters(*added, *kept)
     assert_has_value(*added)
     for node in added:
@@ -131,7 +131,7 @@ def test_node_is_not_admitted_unless_the_cluster_allows_it(make_cluster, state, 
     old_id = cluster.member_id(c)
     lose_disk(c)
     c.state = "auto"
-    wait_for_log(c.start(), reason)
+    wait_for_log(c.launch(), reason)
     assert old_id in [member.ID for member in a.client.Cluster.MemberList(rpc.MemberListRequest()).members]
 
 
@@ -139,7 +139,7 @@ def test_node_takes_the_member_id_that_an_operator_has_added(make_cluster):
     cluster = make_cluster(1, of="keyway")
     node = add_member(cluster, "b", learner=False)
     node.state = "auto"
-    node.start().wait_ready()
+    node.start()
     assert cluster.member_id(node) == node.member_id
 
 
@@ -154,7 +154,7 @@ def test_sigterm_waits_while_another_voter_is_down(make_cluster):
     a.process.terminate()
     wait_for_log(a, "stop_delayed")
     wait_until("a write", lambda: a.client.put(b"key", b"value"))
-    c.start()
+    c.launch()
     assert a.wait_exit() == 0
     wait_until("a write without a", lambda: b.client.put(b"key", b"value"))
 
@@ -198,11 +198,11 @@ def test_probe_port_answers_while_the_store_loads(make_cluster):
             raise
 
     with stall.open("r+b", buffering=0) as delays:
-        node.start()
+        node.launch()
         assert wait_until("the probe port", read_readiness) == b"the node is loading its store\n"
         assert urllib.request.urlopen(f"http://127.0.0.1:{port}/keyway/alive").read() == b"ok\n"
         stall.unlink()
-    node.wait_ready()
+    node.wait_settled()
 
 
 @pytest.mark.slow
@@ -221,7 +221,7 @@ def test_new_cluster_starts_from_a_backup_only_once(make_cluster, label, tmp_pat
     assert b.client.put(b"later", b"1").header.revision > 1000
 
     lose_disk(a)
-    a.start()
+    a.launch()
     wait_for_voters(*cluster)
     assert a.client.get(b"later").kvs[0].value == b"1"
     assert a.log().count("restore_started") == 1
@@ -234,7 +234,7 @@ def test_initial_root_password_is_applied_once_and_before_any_client(make_cluste
     cluster = make_auto_cluster(make_cluster, 1 if state == "new" else 3, tls="0", cluster_options=[option])
     for node in cluster:
         node.state = state
-        node.start()
+        node.launch()
     node = cluster.one
 
     def is_refused():
@@ -247,7 +247,7 @@ def test_initial_root_password_is_applied_once_and_before_any_client(make_cluste
     subprocess.run([*change, "root", "--interactive=false"], input=b"second\n", check=True)
     run_ctl(node.endpoint, "--user=root:second", "auth", "disable")
     assert node.stop() == 0
-    node.start().wait_ready()
+    node.start()
     assert not node.client.get(b"key").kvs
     run_ctl(node.endpoint, "auth", "enable")
     run_ctl(node.endpoint, "--user=root:second", "put", "key", "value")
@@ -255,7 +255,7 @@ def test_initial_root_password_is_applied_once_and_before_any_client(make_cluste
 
 def test_initial_auth_without_a_password_uses_certificates(make_cluster):
     cluster = make_cluster(1, of="keyway", start=False, tls="1", cluster_options=["initial_auth = true"])
-    node = cluster.one.start()
+    node = cluster.one.launch()
     wait_for_log(node, "ready to serve client requests")
     node.client.put(b"key", b"value")  # The harness has the certificate of root.
     other = cluster.pki.client_files("other").ctl_arguments()
@@ -275,7 +275,7 @@ def test_node_does_not_start_if_an_option_cannot_be_applied(make_cluster, option
     node = make_cluster(1, of="keyway", start=False, tls="0", cluster_options=[option]).one
     node.directory.mkdir(parents=True)
     (node.directory / "empty").write_text("\n")
-    assert node.start().wait_exit() == 2
+    assert node.launch().wait_exit() == 2
     assert message in node.log()
 
 

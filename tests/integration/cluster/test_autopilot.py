@@ -11,7 +11,6 @@ import pytest
 from harness import paths
 from harness.client import rpc
 from harness.cluster import choose_deadline, wait_until
-from harness.stalls import StallMeter
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -51,10 +50,10 @@ def test_learner_is_promoted_and_a_member_that_is_gone_is_removed(make_cluster, 
     new.state = "existing"
     request = rpc.MemberAddRequest(peerURLs=[new.peer_url], isLearner=True)
     added = leader.client.Cluster.MemberAdd(request).member.ID
-    new.start()
+    new.launch()
 
     wait_until("the learner has a vote", lambda: not members(leader)[added].isLearner)
-    new.wait_ready()
+    new.wait_settled()
     wait_until("the promotion is audited", lambda: own_steps(cluster))
     gone = next(node for node in cluster if node not in (leader, new))
     gone_id = cluster.member_id(gone)
@@ -63,20 +62,14 @@ def test_learner_is_promoted_and_a_member_that_is_gone_is_removed(make_cluster, 
 
     assert sorted(members(leader)) == sorted(cluster.member_id(node) for node in cluster if node is not gone)
     leader.client.put(b"k", b"v")
+    leader.wait_settled()
     for node in (leader, new):  # Whoever was there knows.
-        node.wait_ready()
         assert re.search(rf"autopilot_removed.*{gone_id:x}", node.log())
     assert re.search(rf"autopilot_promoted.*{added:x}", leader.log())
     steps = [("member_promote", added), ("member_remove", gone_id)]
     wait_until("the audit log", lambda: sorted(own_steps(cluster)) == steps)
 
-    def list_member_findings():
-        return [finding for finding in diagnose(leader) if "voter" in finding or "answer" in finding]
-
-    with StallMeter(cluster) as meter:
-        findings = list_member_findings()
-    assert not findings or meter.excuses("a finding about the members"), findings
-    wait_until("a finding that a stall has caused disappears", lambda: not list_member_findings(), interval=0.5)
+    assert not [finding for finding in diagnose(leader) if "voter" in finding or "answer" in finding]
 
 
 def test_of_three_voters_none_is_removed(make_cluster):
@@ -87,7 +80,7 @@ def test_of_three_voters_none_is_removed(make_cluster):
     wait_until("autopilot says why", lambda: "autopilot_waits" in leader.log() + other.log())
 
     assert len(members(leader)) == 3
-    gone.start().wait_ready()
+    gone.start()
     for node in cluster:  # A leader says it once in its term.
         assert all(term.count("autopilot_waits") <= 1 for term in node.log().split("leader_elected"))
 

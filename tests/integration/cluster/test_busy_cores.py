@@ -30,7 +30,7 @@ def measure_save(node: Any) -> float:
 def test_a_snapshot_is_saved_on_a_busy_core(make_cluster: Any, tmp_path: Any, stopwatch: Any) -> None:
     node = make_cluster(1, start=False, encryption="0", check="off").one
     node.wrapper = ON_ONE_CORE
-    node.start().wait_ready()
+    node.start()
     for number in range(16 if stopwatch.is_timed else 1):
         node.client.put(b"%d" % number, os.urandom(1 << 20))
     idle_s = measure_save(node)

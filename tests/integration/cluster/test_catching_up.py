@@ -45,7 +45,7 @@ def test_a_new_member_keeps_its_role_and_is_alive_but_not_ready(
     node.peer_listen_port = free_port()
     with contextlib.closing(CuttingProxy(node, cut_after=0, cuts=0)) as proxy:
         proxy.hold_after = 2_000_000 if needs_snapshot else 300_000  # A new connection gets no further.
-        node.start().wait_for_log("snapshot_install_started" if needs_snapshot else "following")
+        node.launch().wait_for_log("snapshot_install_started" if needs_snapshot else "following")
         if needs_snapshot:
             node.wait_for_log("member_catching_up")
         wait_until("the member knows its role", lambda: node.client.status().isLearner == is_learner)

@@ -8,7 +8,7 @@ import pytest
 
 from harness import paths
 from harness.client import rpc
-from harness.cluster import add_member, wait_until
+from harness.cluster import add_member, wait_settled, wait_until
 from harness.doctor import wait_for_doctor
 from harness.versions import NEWEST_VERSION, read_versions, run_ctl
 
@@ -47,15 +47,14 @@ def test_one_member_can_hold_the_finalization_for_the_operator(make_cluster):
     """A founder that never starts keeps the cluster at version 1, and a member that joined makes it an upgrade."""
     cluster = make_cluster(3, of="keyway", start=False, cluster_options=['finalize_after = "1ms"'])
     a, b, c = cluster
-    for node in [a.start(), b.start()]:
-        node.wait_ready()
+    wait_settled([a.launch(), b.launch()])
     waiting = "It waits for: c (unreachable)."
     wait_until("only c is missing", lambda: waiting in run_ctl(a.endpoint, "cluster", "version"))
     assert "member c is unreachable" in run_ctl(a.endpoint, "cluster", "finalize", code=1)
 
     learner = add_member(cluster, "d")
     learner.cluster_options = ['finalize_after = "0s"']
-    learner.start().wait_serving()
+    learner.start()
     absent = next(member for member in read_versions(a.endpoint)["members"] if member.get("name") == c.name)
     a.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=absent["ID"]))
 
@@ -82,7 +81,7 @@ def test_version_survives_recovery(make_cluster):
     assert node.stop() == 0
     run_ctl(node.endpoint, "member", "recover", "--config", node.config_path, "--yes")
     log_size = len(node.log())
-    node.start().wait_ready()
+    node.start()
     assert read_versions(node.endpoint)["cluster_version"] == NEWEST_VERSION
     assert "upgrade_finalized" not in node.log()[log_size:]
 
@@ -106,5 +105,6 @@ def test_version_survives_a_backup_although_a_member_is_missing(make_cluster, la
     restored.write_certificates()
     restored.command()  # Writes the configuration.
     run_ctl(node.endpoint, "snapshot", "restore", backup, "--config", restored.config_path)
-    restored.start().wait_serving()
+    restored.launch()  # It has no quorum.
+    wait_until("a serializable read", lambda: restored.client.get(b"\0", serializable=True))
     assert read_versions(restored.endpoint, "--serializable")["cluster_version"] == NEWEST_VERSION

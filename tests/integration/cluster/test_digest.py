@@ -32,7 +32,7 @@ def test_changed_value_is_never_told_and_the_member_stops(make_cluster):
     put_needle(cluster)
     victim = cluster.followers()[0]
     victim.kill()
-    victim.start().wait_ready()  # Nothing is in its cache now.
+    victim.start()  # Nothing is in its cache now.
     assert flip(victim.data_dir / "storage", NEEDLE) > 0
     for index in range(0, 200, 20):
         value = answer(victim, b"hay/%05d" % index)
@@ -51,7 +51,7 @@ def test_scrub_finds_what_nobody_reads(make_cluster):
     assert flip(victim.data_dir / "storage", NEEDLE) > 0
     assert victim.wait_exit(SCRUB_WAIT_S) != 0
     assert f"storage-{victim.storage} " in reason(victim)
-    victim.start()
+    victim.launch()
     assert victim.wait_exit() != 0
     assert "keywayctl member remove" in victim.log()
     assert cluster.leader() is not victim
@@ -76,13 +76,13 @@ def test_member_that_differs_from_the_majority_fences_itself(make_cluster, leads
             cluster.leader().client.Maintenance.MoveLeader(transfer)
         return not victim.alive()
 
-    victim.start()
+    victim.launch()
     wait_until("the victim exits", has_exited, interval=0.1)
     assert victim.process.returncode != 0
     assert not leads or "leader_elected" in victim.log()[logged:]
     assert "state differs from that of the majority at index" in victim.log()
     assert "(storage-lmdb)" in victim.log()
-    victim.start()
+    victim.launch()
     assert victim.wait_exit() != 0
     assert "this member has fenced itself" in victim.log()
     cluster.leader().client.put(b"after", b"1")
@@ -106,7 +106,7 @@ def test_no_alarm_under_load_compaction_and_snapshots(make_cluster):
         if round_number == 4:
             follower = cluster.followers()[0]
             follower.kill()
-            follower.start().wait_ready()
+            follower.start()
     writers.stop()
     cluster.hashes_agree()
     assert all(node.alive() for node in cluster)

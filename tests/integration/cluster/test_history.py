@@ -30,18 +30,18 @@ def test_twins_differ_and_each_procedure_extends_the_record(
     assert node.client.status().history == b""  # etcd's clients get no unknown field.
     node.kill()
     shutil.rmtree(node.data_dir)
-    node.start().wait_ready()
+    node.start()
     first = read_history(node)
     assert node.client.status().header.cluster_id == cluster_id and first[0]["id"] != twin[0]["id"]
 
     node.client.put(b"a", b"")
     node.stop()
     recover(node)
-    node.start().wait_ready()
+    node.start()
     node.client.put(b"b", b"")
     node.stop()
     node.cluster_options.append("force_new_cluster = true")
-    node.start().wait_ready()
+    node.start()
     node.cluster_options.pop()
     node.client.put(b"c", b"")
     run_ctl(node, "snapshot", "save", tmp_path / "backup.db")
@@ -49,7 +49,7 @@ def test_twins_differ_and_each_procedure_extends_the_record(
     shutil.rmtree(node.data_dir)
     bump = ("--bump-revision=1000", "--mark-compacted")
     ctl("snapshot", "restore", tmp_path / "backup.db", "--config", node.config_path, *bump)
-    node.start().wait_ready()
+    node.start()
 
     history = read_history(node)
     assert list_forks(history) == [
@@ -67,7 +67,7 @@ def recover_with_release(node: Any) -> None:
     node.stop()
     arguments = ("--config", node.config_path, "--recover")
     run_keywayctl(*arguments, program=node.program, input="yes\n", cwd=node.directory)
-    node.start().wait_ready()
+    node.start()
 
 
 def wait_for_voters(node: Any, voters: list[Any]) -> None:
@@ -83,7 +83,7 @@ def test_a_cluster_with_a_failover_and_a_recovery_upgrades_and_fences_its_old_si
     with TwoSites(label, east=1, program=old, storage="lmdb") as sites:
         east, west = sites.east[0], sites.west[0]
         if not is_recovered_last:
-            east.start().wait_ready()
+            east.start()
             recover_with_release(east)
             east.stop()
         sites.start()
@@ -103,13 +103,13 @@ def test_a_cluster_with_a_failover_and_a_recovery_upgrades_and_fences_its_old_si
                 node.stop()
             recover_with_release(west)
             for count, node in enumerate(sites.west[1:], 2):
-                node.start()
+                node.launch()
                 wait_for_voters(west, sites.west[:count])
 
         for node in sites.west:
             node.stop()
             node.program = None
-            node.start().wait_ready()
+            node.start()
             run_ctl(sites.west, "put", node.name, "upgraded")
         if not is_recovered_last:
             run_ctl(sites.west, "member", "remove", f"{old_member:x}")
@@ -120,7 +120,7 @@ def test_a_cluster_with_a_failover_and_a_recovery_upgrades_and_fences_its_old_si
 
         if is_recovered_last:
             east.program = None  # Release 0.4 only raises the alarm beside another cluster ID.
-        east.start()
+        east.launch()
         wait_until("the old site is fenced", lambda: east.metric("keyway_site_fenced") == 1, 60)
         keys = run_ctl(sites.west, "get", "", "--prefix", "--keys-only").stdout.split()
         assert keys == ["kept", "west1", "west2", "west3"]
@@ -129,5 +129,5 @@ def test_a_cluster_with_a_failover_and_a_recovery_upgrades_and_fences_its_old_si
         east.stop()
         east.program = None
         east.cluster_options.append("force_new_cluster = true")
-        assert east.start().wait_exit() != 0
+        assert east.launch().wait_exit() != 0
         assert "a failover to another site has fenced this member" in east.log()

@@ -9,12 +9,12 @@ import pytest
 
 from harness import paths
 from harness.client import grpc
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.faults import FaultyCluster
 from harness.loadgen import Writers, kill_under_load, under_way, verify
 from harness.stale_reads import forbid_stale_reads
 
-pytestmark = pytest.mark.disk  # The kills interrupt direct writes and real fsyncs.
+pytestmark = [pytest.mark.disk, pytest.mark.elections]  # The kills interrupt direct writes and real fsyncs.
 
 ROUNDS = int(os.environ.get("KEYWAY_KILL_ROUNDS", "50"))
 SEED = int(os.environ.get("KEYWAY_SEED", "20260801"))
@@ -73,9 +73,8 @@ def kill_in_rounds(cluster, dice, prepare_round=lambda: None):
         if survivors:
             answer_ms.append(answer_time(survivors))
         for node in victims:
-            node.start()
-        for node in cluster:
-            node.wait_ready()
+            node.launch()
+        wait_settled(cluster)
         under_way(cluster.one, WRITES_BEFORE_KILL)  # The kill may have lost the responses to all earlier writes.
         acknowledged = writers.stop()
 

@@ -43,7 +43,7 @@ def test_stalled_lists_do_not_block_another_list(make_cluster):
     node = make_cluster(1, start=False, tls="0").one
     config = node.config
     node.config = lambda: config().replace("[[api]]\n", '[[api]]\nclient_buffer_bytes = "128MiB"\n')
-    node.start().wait_ready(60)
+    node.start()
     puts = [rpc.RequestOp(request_put={"key": key, "value": value}) for key, value in OBJECTS.items()]
     for at in range(0, len(puts), 100):
         node.client.KV.Txn(rpc.TxnRequest(success=puts[at : at + 100]))

@@ -13,20 +13,12 @@ import pytest
 
 from harness import loadgen, paths
 from harness.client import grpc, rpc
-from harness.cluster import add_member, choose_deadline, free_port, outrun, wait_until
+from harness.cluster import add_member, choose_deadline, free_port, outrun, promote_member, wait_until
 from harness.loadgen import Writers, under_way, verify
 from harness.proxy import CuttingProxy, SlowProxy
-from harness.stalls import StallMeter
 
 # etcd 3.7 needs 1.3 s (median) to 1.8 s; the suite can be run against it.
 FAILOVER_MS_MAX = {"keyway": 500 * paths.SLOWNESS, "etcd": 4000}
-
-
-def promote(cluster, node, via):
-    """Promotes a learner as soon as it has caught up."""
-    request = rpc.MemberPromoteRequest(ID=node.member_id)
-    wait_until(f"{node.name} is promoted", lambda: via.client.Cluster.MemberPromote(request))
-    node.wait_ready()
 
 
 def member_count(node):
@@ -64,7 +56,7 @@ def test_member_behind_the_log_catches_up_by_snapshot_under_load(make_cluster, k
     writers = Writers(others, "snap")
     under_way(others[0])
     log_size = len(away.log())
-    away.start().wait_ready()
+    away.start()
     under_way(others[0])
     acknowledged = writers.stop()
 
@@ -84,8 +76,8 @@ def test_snapshot_goes_on_after_lost_connections(make_cluster, kind):
     away = add_member(cluster, "b")
     away.peer_listen_port = free_port()
     proxy = CuttingProxy(away, cut_after=6 << 20, cuts=3)
-    away.start().wait_serving()
-    promote(cluster, away, cluster.one)
+    away.start()
+    promote_member(away, cluster.one)
     proxy.close()
     assert proxy.cut_count == 3
     assert away.log().count("snapshot_install_started") == 1, "the transfer started anew"
@@ -123,6 +115,7 @@ def test_writes_through_a_follower_survive_lost_connections(make_cluster, kind, 
         proxy.close()
 
 
+@pytest.mark.elections
 def test_leader_whose_disk_hangs_hands_over(make_cluster, kind):
     if kind == "etcd":
         pytest.skip("etcd's leader stays")
@@ -134,24 +127,15 @@ def test_leader_whose_disk_hangs_hands_over(make_cluster, kind):
     under_way(cluster.one)
     slow = cluster.leader()
 
-    def has_handed_over():
-        nonlocal slow
-        leader = cluster.leader()
-        if (slow.directory / "stall").exists() and "disk_stalls" in slow.log():
-            return leader is not slow
-        if leader is not slow:  # The fault follows an election that had another cause.
-            (slow.directory / "stall").unlink(missing_ok=True)
-            slow = leader
-        (slow.directory / "stall").touch()
-        return False
-
-    wait_until("the leader with the stalled disk hands over", has_handed_over)
+    (slow.directory / "stall").touch()
+    wait_until("the leader with the stalled disk hands over", lambda: "disk_stalls" in slow.log() and cluster.leader() is not slow)
     under_way(next(node for node in cluster if node is not slow))
     (slow.directory / "stall").unlink()
     acknowledged = writers.stop()
     check_all(cluster, b"hang/", acknowledged)
 
 
+@pytest.mark.elections
 def test_slow_disks_everywhere_still_write_and_elect(make_cluster, kind, stopwatch):
     """Each flush takes longer than the election time-out."""
     if kind == "etcd":
@@ -164,14 +148,9 @@ def test_slow_disks_everywhere_still_write_and_elect(make_cluster, kind, stopwat
     for node in cluster:
         (node.directory / "stall").write_text("1200")
 
-    with StallMeter(cluster) as meter:
-        for number in range(6):
-            try:
-                cluster.one.client.put(b"slow", b"%d" % number, timeout=7)
-            except grpc.RpcError:  # The node's limit of 7 s leaves no time for an election on these disks.
-                if not meter.excuses("a failed write"):
-                    raise
-    assert "disk_stalls" not in leader.log() or meter.excuses("a leader transfer"), "a slow leader handed over to a slow one"
+    for number in range(6):
+        cluster.one.client.put(b"slow", b"%d" % number, timeout=7)
+    assert "disk_stalls" not in leader.log(), "a slow leader handed over to a slow one"
     stopwatch.check(cluster.leader() is leader, "the leader has changed")
 
     leader = cluster.leader()
@@ -195,7 +174,7 @@ def test_emptied_voter_is_refused_under_its_old_id(make_cluster, kind):
 
     for state in ("new", "existing"):
         emptied.state = state
-        emptied.start()
+        emptied.launch()
 
         def refused():
             said = emptied.log()[log_size:].lower()
@@ -216,8 +195,7 @@ def test_emptied_voter_is_refused_under_its_old_id(make_cluster, kind):
     shutil.rmtree(emptied.data_dir, ignore_errors=True)
     del cluster.nodes[emptied.name]
     replacement = add_member(cluster, "d", via=others[0])
-    replacement.start()
-    promote(cluster, replacement, others[0])
+    promote_member(replacement.start(), others[0])
     cluster.hashes_agree()
 
 
@@ -229,7 +207,7 @@ def test_member_with_an_older_copy_of_its_data_is_refused(make_cluster, kind):
     copy = follower.data_dir.with_name("copy")
     follower.stop()
     shutil.copytree(follower.data_dir, copy)
-    follower.start().wait_ready()
+    follower.start()
     for i in range(100):
         follower.client.put(b"k%d" % i, b"v")
     follower.kill()
@@ -237,7 +215,7 @@ def test_member_with_an_older_copy_of_its_data_is_refused(make_cluster, kind):
     copy.rename(follower.data_dir)
     log_size = len(follower.log())
 
-    follower.start()
+    follower.launch()
     wait_until("it ends", lambda: not follower.alive())
     assert "its data directory is an older copy" in follower.log()[log_size:]
     assert "member remove" in follower.log()[log_size:]
@@ -245,8 +223,8 @@ def test_member_with_an_older_copy_of_its_data_is_refused(make_cluster, kind):
     for node in cluster:
         if node is not follower:
             node.stop()
-            node.start()
-    follower.start()
+            node.launch()
+    follower.launch()
     wait_until("it does not start", lambda: not follower.alive())
     assert "has fenced itself" in follower.log()[log_size:]
 
@@ -259,8 +237,7 @@ def test_cluster_grows_from_one_to_three_under_load(make_cluster):
 
     for name in ("b", "c"):
         node = add_member(cluster, name, via=first)
-        node.start()
-        promote(cluster, node, first)
+        promote_member(node.start(), first)
         under_way(first)
     acknowledged = writers.stop()
 
@@ -288,8 +265,7 @@ def test_member_is_replaced_under_load(make_cluster):
     gone.close()
     del cluster.nodes[gone.name]
     node = add_member(cluster, "d", via=others[0])
-    node.start()
-    promote(cluster, node, others[0])
+    promote_member(node.start(), others[0])
     under_way(others[0])
     acknowledged = writers.stop()
 
@@ -334,7 +310,7 @@ def test_last_of_two_serves_after_the_leader_was_removed(make_cluster, kind, sto
     removal = pool.submit(leader.client.Cluster.MemberRemove, request)
     wait_until("the commit", lambda: " member_removed " in leader.log(), interval=0.01)
     last.kill()
-    last.start()
+    last.launch()
 
     wait_until("the last one writes", lambda: last.client.put(b"k", b"v", timeout=1), deadline_s)
     assert member_count(last) == 1
@@ -367,7 +343,7 @@ def test_a_learner_is_added_while_a_voter_is_down_and_a_voter_is_not(make_cluste
     if kind == "etcd":
         assert refusal(learner=True)
     else:
-        learner = add_member(cluster, "d", via=up).start()
+        learner = add_member(cluster, "d", via=up).launch()
         wait_until("it has the data", lambda: learner.client.get(b"\0", serializable=True, timeout=1))
     up.client.put(b"k", b"v")
 
@@ -404,7 +380,7 @@ def test_cluster_shrinks_to_one_by_its_leaders(make_cluster, stopwatch):
         for node in rest:
             node.kill()
         for node in rest:
-            node.start()
+            node.launch()
         wait_until("the others go on", lambda: rest[0].client.put(b"k", b"v", timeout=1))
         assert member_count(rest[0]) == left
     acknowledged.update(writers.stop())
@@ -426,6 +402,7 @@ def measure_handover(cluster, end_leader):
     return leader, writers.longest_gap_ms()
 
 
+@pytest.mark.elections
 def test_sigterm_of_the_leader_hands_over(make_cluster, kind, stopwatch):
     cluster = make_cluster(3)
     gaps = []
@@ -434,22 +411,24 @@ def test_sigterm_of_the_leader_hands_over(make_cluster, kind, stopwatch):
         code = leader.wait_exit(choose_deadline(stopwatch, 10))
         assert kind == "etcd" or code == 0, f"SIGTERM ended with {code}"
         gaps.append(gap)
-        leader.start().wait_ready()
+        leader.start()
     print(f"longest time without an acknowledgement after SIGTERM: {sorted(gaps)} ms")
     stopwatch.check(statistics.median(gaps) <= FAILOVER_MS_MAX[kind], gaps)
 
 
+@pytest.mark.elections
 def test_failover_after_kill_of_the_leader_is_quick(make_cluster, kind):
     cluster = make_cluster(3)
     gaps = []
     for _ in range(7):
         leader, gap = measure_handover(cluster, lambda node: node.kill())
         gaps.append(gap)
-        leader.start().wait_ready()
+        leader.start()
     print(f"longest time without an acknowledgement after kill -9: {sorted(gaps)} ms")
     assert statistics.median(gaps) <= FAILOVER_MS_MAX[kind]
 
 
+@pytest.mark.elections
 def test_failover_after_the_leader_froze_is_quick(make_cluster, kind):
     cluster = make_cluster(3)
     gaps = []
@@ -457,11 +436,12 @@ def test_failover_after_the_leader_froze_is_quick(make_cluster, kind):
         leader, gap = measure_handover(cluster, lambda node: node.pause())
         gaps.append(gap)
         leader.resume()
-        leader.wait_ready()
+        leader.wait_settled()
     print(f"longest time without an acknowledgement after SIGSTOP: {sorted(gaps)} ms")
     assert statistics.median(gaps) <= FAILOVER_MS_MAX[kind]
 
 
+@pytest.mark.elections
 def test_paused_leader_does_not_answer_stale_reads(make_cluster):
     cluster = make_cluster(3)
     leader = cluster.leader()
@@ -494,8 +474,8 @@ def test_minority_serves_no_linearizable_call(make_cluster):
 
     for node in cluster:
         if not node.alive():
-            node.start()
-    last.wait_ready()
+            node.launch()
+    last.wait_settled()
     cluster.hashes_agree()
 
 
@@ -506,5 +486,5 @@ def test_restart_on_the_same_ports_works_at_once(make_cluster, how, stopwatch):
     for round_number in range(5):
         node.client.put(b"round", str(round_number).encode())  # Leaves an open connection behind.
         getattr(node, how)()
-        node.start().wait_ready(choose_deadline(stopwatch, 10))
+        node.start(choose_deadline(stopwatch, 10))
         assert node.client.get(b"round").kvs[0].value == str(round_number).encode()

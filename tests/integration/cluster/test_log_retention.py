@@ -17,7 +17,7 @@ def write_mib(node, count):
 def stop_a_follower(cluster):
     leader, absent, other = cluster.leader_first()
     leader.client.put(b"k", b"v")
-    absent.wait_ready()
+    absent.wait_settled()
     assert absent.stop() == 0
     absent.close_client()
     return leader, absent, other
@@ -64,6 +64,6 @@ def test_member_that_has_missed_more_than_the_budget_ends_the_retention(make_clu
     wait_until("the end of the retention", lambda: leader.metric("keyway_log_retained_bytes") == 0)
     wait_until("the truncation", lambda: leader.metric("keyway_log_first_index") > needed_index)
 
-    absent.start().wait_ready()
+    absent.start()
     wait_until("the snapshot", lambda: "applied snapshot" in absent.log())
     cluster.hashes_agree()

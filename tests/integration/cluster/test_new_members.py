@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from harness.client import grpc, rpc
-from harness.cluster import add_member, free_port, wait_until
+from harness.cluster import add_member, free_port, wait_settled, wait_until
 
 READY = "ready to serve client requests"
 
@@ -20,7 +20,7 @@ def test_new_member_serves_no_read_before_it_has_the_data(make_cluster, is_learn
     for _ in range(8):
         first.client.put(b"filler", bytes(1_000_000))
     first.client.put(b"key", b"value")
-    node = add_member(cluster, "b", learner=is_learner).start()
+    node = add_member(cluster, "b", learner=is_learner).launch()
 
     def is_ready_without_a_wrong_answer():
         with contextlib.suppress(grpc.RpcError):
@@ -35,7 +35,7 @@ def test_new_member_serves_no_read_before_it_has_the_data(make_cluster, is_learn
 
 def test_founder_without_a_quorum_serves_no_empty_read_and_no_watch(make_cluster):
     """The others may have been serving for a long time."""
-    node = make_cluster(3, of="keyway", start=False).one.start()
+    node = make_cluster(3, of="keyway", start=False).one.launch()
     wait_until("an answer", node.client.status)
 
     with pytest.raises(grpc.RpcError) as read:
@@ -59,8 +59,7 @@ def test_strict_reconfig_check_decides_on_a_second_member_that_has_not_started(m
     option = f"strict_reconfig_check = {str(is_strict).lower()}"
     cluster = make_cluster(3, of="keyway", start=False, cluster_options=[option])
     a, b, _ = cluster
-    for node in [a.start(), b.start()]:
-        node.wait_ready()
+    wait_settled([a.launch(), b.launch()])
     request = rpc.MemberAddRequest(peerURLs=[f"{a.scheme}://127.0.0.1:{free_port()}"])
     if is_strict:
         with pytest.raises(grpc.RpcError, match="unhealthy cluster"):
@@ -78,7 +77,7 @@ def test_member_name_adds_no_line_for_the_service_manager(make_cluster, tmp_path
         manager.bind("\0" + name)
         manager.settimeout(60)
         node.wrapper = ["env", f"NOTIFY_SOCKET=@{name}"]
-        node.start()
+        node.launch()
         while b"MAINPID" not in (message := manager.recv(4096)):
             pass
     assert b"\nMAINPID" not in message

@@ -69,7 +69,7 @@ def test_a_reload_and_a_setting_switch_compression_and_snapshots_shrink(
     for number in range(20):
         wait_until("a write", lambda number=number: a.client.put(b"%d" % number, VALUE))
     outrun(a, b)
-    c = add_member(cluster, "c").start()
+    c = add_member(cluster, "c").launch()
     wait_until("c has the data", lambda: c.client.get(b"19", serializable=True).kvs)
     assert c.client.get(b"19", serializable=True).kvs[0].value == VALUE
     assert "snapshot_install_started" in c.log()
@@ -90,7 +90,7 @@ def test_a_member_of_an_earlier_release_gets_uncompressed_traffic(
     for node in (a, b):
         assert node.stop() == 0
         node.program, node.transport_options = None, ZSTD
-        node.start().wait_ready()
+        node.start()
 
     wait_for_compression(a, b, is_on=True)
     wait_for_compression(a, old, is_on=False)

@@ -16,7 +16,7 @@ def list_learners(via):
 def start_replica(cluster, name):
     replica = add_member(cluster, name)
     replica.cluster_options.append("read_replica = true")
-    replica.start().wait_ready()
+    replica.start()
     return replica
 
 
@@ -72,8 +72,9 @@ def test_autopilot_promotes_an_ordinary_learner_and_no_replica(make_cluster):
         request_learner(voter)
 
     # The replicas have kept up for longer than this learner, so they would have been promoted first.
-    learner.start().wait_ready()
-    replicas[0].wait_ready()  # After a linearizable read, it has applied the promotion.
+    learner.start()
+    wait_until("the promotion", lambda: "l" not in list_learners(voter))
+    learner.wait_settled()
     assert list_learners(replicas[0]) == {"r", "s"}
 
     for replica in replicas:
@@ -86,7 +87,7 @@ def test_learner_without_the_option_refuses_as_in_etcd_and_a_voter_warns(make_cl
     wait_until("the warning", lambda: "read_replica_inactive" in cluster.one.log())
     learner = add_member(cluster, "l")
     learner.cluster_options = []
-    learner.start().wait_serving()
+    learner.start()
 
     for request in (lambda: learner.client.get(b"k"), lambda: learner.client.put(b"k", b"v")):
         with pytest.raises(grpc.RpcError, match="not supported for learner"):

@@ -96,7 +96,7 @@ def restart(node, program):
     if node.alive():
         assert node.stop() == 0
     node.program = program
-    node.start().wait_ready()
+    node.start()
 
 
 def wait_for_state(cluster, text):
@@ -240,7 +240,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
     # A rollback is refused from now on, and does no harm.
     assert c.stop() == 0
     c.program = old
-    assert c.start().wait_exit() == 1
+    assert c.launch().wait_exit() == 1
     # Releases 0.4 and 0.5 know the store's format, so they refuse the cluster version instead.
     too_new = f"the store has cluster version {NEWEST_VERSION}"
     errors = {1: "of another version", 5: too_new, 6: too_new}
@@ -266,7 +266,7 @@ def test_a_snapshot_of_many_chunks_passes_between_releases(make_old_cluster, sen
     outrun(a, b)
     log_size = len(c.log())
 
-    c.start().wait_ready()
+    c.start()
 
     assert "applied snapshot" in c.log()[log_size:]
     cluster.hashes_agree()
@@ -282,12 +282,12 @@ def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make
     wait_for_state(cluster, f"Cluster version {NEWEST_VERSION}.")
 
     joiner = add_member(cluster, "b")
-    assert joiner.start().wait_exit() == 1
+    assert joiner.launch().wait_exit() == 1
     error = f"supports cluster version {old_version}, but the cluster has finalized version {NEWEST_VERSION}"
     assert error in joiner.log().splitlines()[-1]
 
     joiner.program = paths.KEYWAYD
-    assert joiner.start().wait_serving()
+    joiner.start()
     assert joiner.client.get(b"key", serializable=True).kvs[0].value == b"value"
 
 
@@ -301,7 +301,7 @@ def test_automatic_join_waits_for_the_finalization(make_old_cluster, old_version
     node.initial_members = dict(cluster.nodes)
     [joiner] = add_auto_nodes(cluster, "b")
     joiner.program = paths.KEYWAYD
-    wait_for_log(joiner.start(), "run Keyway 0.3 or later")
+    wait_for_log(joiner.launch(), "run Keyway 0.3 or later")
 
     node.state = "auto"
     restart(node, paths.KEYWAYD)

@@ -40,11 +40,11 @@ def test_a_member_that_is_killed_during_a_transfer_has_its_old_copy(
         east, west = sites.start().east[0], sites.west[0]
         revision = fall_behind(east, west)
         sites.link.bytes_per_s = 400_000
-        west.start()
+        west.launch()
         wait_until("the transfer has begun", lambda: "snapshot_install_started" in west.log())
         sites.link.cut()
         west.kill()
-        west.start()
+        west.launch()
         wait_until("west has its data", lambda: west.client.get(b"kept", serializable=True).count == 1)
         assert west.client.status().header.revision == revision
 
@@ -68,7 +68,7 @@ def test_the_last_copy_on_a_small_disk_waits_for_the_operator(label: str) -> Non
             space = os.statvfs(small.folder)
             with (small.folder / "rest").open("wb") as file:
                 os.posix_fallocate(file.fileno(), 0, space.f_bavail * space.f_frsize - (14 << 20))
-            west.start()
+            west.launch()
             wait_until("west waits", lambda: west.metric("keyway_snapshot_awaits_space") == 1)
             wait_until("west logs the advice", lambda: "keywayctl site catch-up west" in west.log())
             waiting = f"{revision} (awaits disk space)"

@@ -11,10 +11,12 @@ import pytest
 
 from harness.auto import lose_disk
 from harness.client import grpc, rpc
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.ctl import make_ctl_command, run_ctl
 from harness.doctor import wait_for_doctor
 from harness.sites import TwoSites, list_voters, read_sites
+
+pytestmark = pytest.mark.elections
 
 JUMP = 10**12
 
@@ -96,7 +98,7 @@ def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
         sites.link.heal()
         wait_until_fenced(sites.east)
         east.kill()
-        wait_until_fenced([east.start()])
+        wait_until_fenced([east.launch()])
         for node in sites.east:
             assert_refuses_clients(node)
         assert "site rejoin east" in run_ctl([east], "site", "failover", "east", "--yes", code=1).stderr
@@ -110,13 +112,13 @@ def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
         assert (
             "east3 is unreachable" in run_ctl([west], "site", "rejoin", "east", "-o", output, "--yes").stdout
         )
-        wait_until_fenced([sites.east[2].start()])
+        wait_until_fenced([sites.east[2].launch()])
         run_ctl([west], "site", "rejoin", "-o", output, "--yes")
         assert read_saved(output) == [("PUT", b"lost", b"value"), ("DELETE", b"deleted", b"")]
         assert (tmp_path / "lost.jsonl.1").exists()
         sites.wait_for_primary("west")
+        wait_settled(sites.east)
         for node in sites.east:
-            node.wait_ready()
             keys = node.client.KV.Range(rpc.RangeRequest(key=b"\0", range_end=b"\0")).kvs
             assert [pair.key for pair in keys] == [b"deleted", b"kept", b"new"]
         run_ctl([west], "site", "switchover", "east")
@@ -146,8 +148,8 @@ def test_only_an_administrator_fails_over_and_the_most_advanced_member_leads(lab
             command = ("site", "failover", "west", *arguments)
             wait_until(reason, lambda: reason in run_ctl([node], *command, code=None).stderr, 60)
 
-        wait_for_refusal(behind.start(), "needs a majority", root, "--yes")
-        wait_for_refusal(ahead.start(), "add --yes", root)
+        wait_for_refusal(behind.launch(), "needs a majority", root, "--yes")
+        wait_for_refusal(ahead.launch(), "add --yes", root)
         wait_for_refusal(behind, "user name is empty", "--yes")
         wait_for_refusal(behind, "permission denied", "--user=alice:secret", "--yes")
         wait_for_refusal(behind, "authentication failed", "--user=root:wrong", "--yes")
@@ -155,13 +157,13 @@ def test_only_an_administrator_fails_over_and_the_most_advanced_member_leads(lab
         assert json.loads(result.stdout)["leader"] == ahead.name and "west3 does not answer" in result.stderr
         assert run_ctl([behind], "get", "kept", root).stdout == "kept\n1\n"
 
-        absent.start()
+        absent.launch()
         wait_until(
             "west3 follows",
             lambda: run_ctl([absent], "get", "kept", root, code=None).stdout == "kept\n1\n",
             60,
         )
-        wait_until_fenced([east.start()])
+        wait_until_fenced([east.launch()])
         output = tmp_path / "lost.jsonl"
         assert "permission denied" in run_ctl([east], "site", "rejoin", "--user=alice:secret", code=1).stderr
         run_ctl([east], "site", "rejoin", "east", root, "-o", output, "--yes")
@@ -203,7 +205,7 @@ def test_a_failover_loses_no_more_than_the_operator_has_confirmed(label):
         wait_until_replicated([ahead], revision)
         east.kill()
         for node in behind:
-            node.start()
+            node.launch()
             wait_until(f"{node.name} answers", lambda n=node: n.client.status().header.revision < revision)
         code, output = confirm_after(ahead.kill, behind[0], "site", "failover", "west", "--force")
         assert f"Last replicated revision: {revision}\n" in output
@@ -217,7 +219,7 @@ def test_a_rejoin_is_refused_if_either_site_stops_before_the_confirmation(label,
         east.kill()
         run_ctl([west], "site", "failover", "west", "--yes")
         for victim, reason in ((east, "east1 no longer answers"), (west, "no reachable leader")):
-            wait_until_fenced([east.start()])
+            wait_until_fenced([east.launch()])
             code, output = confirm_after(victim.kill, west, "site", "rejoin", "-o", tmp_path / "lost.jsonl")
             assert code == 1 and reason in output, output
         assert east.metric("keyway_site_fenced") == 1
@@ -234,7 +236,7 @@ def test_the_loser_of_two_failovers_saves_the_earlier_writes_that_the_winner_lac
         wait_until_replicated([loser], east.client.put(b"early", b"1").header.revision)
         east.kill()
         sites.link.cut()
-        winner.start()
+        winner.launch()
         wait_until("the winner answers", lambda: winner.client.status().header.revision > 0)
         for node in (loser, winner):
             run_ctl([node], "site", "failover", node.site, "--force", "--yes")
@@ -287,9 +289,9 @@ def test_members_that_only_the_old_site_knows_rejoin(label, tmp_path):
         sites.link.cut()
         lose_disk(replaced)
         for node in (replaced, added):
-            node.start()
+            node.launch()
             wait_until(f"{node.name} votes", lambda n=node: n.name in list_voters(n), interval=0.2)
-        added.wait_published()
+        wait_settled(sites.east)
         replaced.client.put(b"lost", b"1")
         run_ctl([west], "site", "failover", "west", "--force", "--yes")
         west.client.put(b"new", b"1")
@@ -327,7 +329,7 @@ def test_no_revision_of_keys_or_users_is_used_by_both_sites(label):
         token = [("token", login.token)]
         run_ctl([west], "site", "failover", "west", root, "--force", "--yes")
         west.kill()
-        wait_until_serving(west.start())
+        wait_until_serving(west.launch())
 
         # A new password must also end the tokens that the old site issued after the link had failed.
         promoted_revision = west.client.KV.Put(rpc.PutRequest(key=b"key"), metadata=token).header.revision
@@ -342,6 +344,6 @@ def test_no_revision_of_keys_or_users_is_used_by_both_sites(label):
         west.kill()
         east.stop()
         run_ctl([east], "member", "recover", "--data-dir", east.data_dir, "--force", "--yes")
-        wait_until_serving(east.start())
+        wait_until_serving(east.launch())
         put = json.loads(run_ctl([east], "put", "key", "1", root, "-w", "json").stdout)
         assert put["header"]["revision"] > promoted_revision + JUMP

@@ -10,7 +10,7 @@ import pytest
 from harness import auto, loadgen
 from harness.background import Background
 from harness.client import grpc, prefix_end, rpc
-from harness.cluster import add_member, wait_until
+from harness.cluster import add_member, start_together, wait_until
 from harness.ctl import make_ctl_command, run_ctl
 from harness.doctor import wait_for_doctor
 from harness.sites import TwoSites, list_voters, read_sites
@@ -80,7 +80,7 @@ def test_an_interrupted_switchover_finishes_and_the_roles_survive_restarts(make_
     auto.lose_disk(sites.east[0])
     auto.lose_disk(sites.west[0])
     for node in sites:
-        node.start()
+        node.launch()
     sites.wait_for_primary("west")
     sites.east[0].client.put(b"k", b"through a demoted member")
     sites.link.cut()
@@ -168,10 +168,7 @@ def test_a_tiebreaker_votes_without_leading_and_can_outlast_a_switchover(label):
         small.cluster_options.append("leader_priority = -1")
         for node in (*sites.east, small):
             node.initial_members = {member.name: member for member in (*sites.east, small)}
-        for node in sites:
-            node.start()
-        for node in sites:
-            node.wait_ready()
+        start_together(sites)
         # The command fails until the new cluster is finalized and a member has published its site.
         wait_until("a site", lambda: run_ctl([small], "site", "status", code=None).returncode == 0)
         wait_until("the sites", lambda: set(read_sites(small)) == {"east", "third", "west"})
@@ -203,10 +200,10 @@ def test_a_restarted_leader_does_not_report_zero_lag_for_a_silent_site(make_site
     west.kill()
     east.client.put(b"k", b"not replicated")
     east.kill()
-    east.start().wait_ready()
+    east.start()
     wait_until("a measurement", lambda: east.metric('keyway_site_lag_seconds{site="west"}') > 0)
     assert read_sites(east)["west"]["lag_revisions"] in (None, 1)
-    west.start()
+    west.launch()
     wait_until("no lag", lambda: read_sites(east)["west"]["lag_revisions"] == 0)
 
 
@@ -216,7 +213,7 @@ def test_status_and_switchover_name_fenced_members(make_sites):
     east, west = sites.east[0], sites.west[0]
     east.kill()
     run_ctl([west], "site", "failover", "west", "--yes")
-    east.start()
+    east.launch()
     for node in (west, east):
         wait_until("the fence", lambda node=node: read_sites(node)["east"]["members"][0]["role"] == "fenced")
         assert "site rejoin" in run_ctl([node], "site", "status").stdout
@@ -229,7 +226,7 @@ def test_a_standby_joins_a_cluster_without_site_names_by_member_add(make_cluster
     for name in ("w1", "w2"):  # The second one exceeds learners_max, unless the first no longer counts.
         node = add_member(cluster, name)
         node.cluster_options.append('site = "west"')
-        node.start().wait_ready()
+        node.start()
     wait_until("both sites", lambda: len(read_sites(node).get("west", {}).get("members", [])) == 2)
     assert list_voters(node) == {"a"} and read_sites(node)[""]["primary"]
     run_ctl([node], "site", "switchover", "west")
@@ -239,7 +236,7 @@ def test_a_standby_joins_a_cluster_without_site_names_by_member_add(make_cluster
 
 
 def test_a_node_that_only_joins_never_bootstraps(make_cluster):
-    node = auto.make_auto_cluster(make_cluster, 1, cluster_options=["join_only = true"]).one.start()
+    node = auto.make_auto_cluster(make_cluster, 1, cluster_options=["join_only = true"]).one.launch()
     auto.wait_for_log(node, "join_only is set")
     with pytest.raises(grpc.RpcError):
         node.client.put(b"k", b"v", timeout=1)

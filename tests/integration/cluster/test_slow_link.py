@@ -14,6 +14,8 @@ import pytest
 from harness import paths
 from harness.cluster import DIE_WITH_PARENT, wait_until
 
+pytestmark = pytest.mark.elections
+
 MEMBERS = (1, 2, 3)
 VALUE_BYTES = 256 << 10
 LINK_BYTES_PER_S = 1_250_000

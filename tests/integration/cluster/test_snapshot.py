@@ -104,7 +104,6 @@ def test_the_stream_is_etcds(make_cluster):
     cluster = make_cluster(1)
     cluster.one.client.put(b"k", os.urandom(100_000))
     learner = add_member(cluster, "b").start()
-    learner.wait_serving()
     wait_until("the learner has the key", lambda: learner.client.get(b"k", serializable=True).kvs)
 
     for node in cluster:

@@ -6,7 +6,7 @@ import pytest
 from harness.auto import add_auto_nodes, lose_disk, make_auto_cluster, wait_for_log, wait_for_voters
 from harness.client import rpc
 from harness.cluster import wait_until
-from harness.versions import read_versions, run_ctl
+from harness.versions import run_ctl
 
 
 def wait_for_alarm(*nodes):
@@ -40,25 +40,22 @@ def test_majority_keeps_its_data_beside_a_member_that_was_recovered_by_mistake(m
     for node in cluster:
         node.state = state
     a, b, c = cluster.start()
-    for node in cluster:
-        wait_until("the finalization", lambda node=node: read_versions(node.endpoint)["cluster_version"] >= 3)
-    a.wait_published()
     assert a.stop() == 0
     if mistake == "force":
         plain = a.config
         a.config = lambda: plain().replace("[cluster]\n", "[cluster]\nforce_new_cluster = true\n")
     else:
         run_ctl(a.endpoint, "member", "recover", "--config", a.config_path, "--yes", "--force")
-    a.start().wait_ready()
+    a.start()
     wait_until("a write to the majority", lambda: b.client.put(b"majority", b"1"))
     wait_for_alarm(a, b, c)
 
     for node in (b, c):
         node.stop()
     alarms = c.log().count("cluster_conflict ")
-    c.start()
+    c.launch()
     wait_until("c has decided", lambda: c.log().count("cluster_conflict ") > alarms or "set_aside" in c.log())
-    wait_for_value(b.start(), b"majority")
+    wait_for_value(b.launch(), b"majority")
     assert "removed_data_set_aside" not in b.log() + c.log()
 
     a.stop()
@@ -69,17 +66,17 @@ def test_majority_keeps_its_data_beside_a_member_that_was_recovered_by_mistake(m
 def test_second_cluster_from_a_stale_list_raises_the_alarm_at_the_first_contact(make_cluster):
     cluster = make_auto_cluster(make_cluster, 1).start()
     a = cluster.one
-    b, c = (node.start() for node in add_auto_nodes(cluster, "bc"))
+    b, c = (node.launch() for node in add_auto_nodes(cluster, "bc"))
     wait_for_voters(a, b, c)
     a.client.put(b"old", b"1")
     for node in (b, c):
         node.stop()
     lose_disk(a)
-    a.start().wait_ready()
+    a.start()
     a.client.put(b"new", b"1")
 
     for node in (b, c):
-        node.start()
+        node.launch()
 
     wait_for_alarm(a, b, c)
     wait_for_value(b, b"old")
@@ -94,7 +91,6 @@ def test_a_member_of_an_earlier_restore_stops_nobody(make_cluster, label, tmp_pa
     for node in cluster:
         restore(node, backup)
     cluster.start()
-    c.wait_published()
     if has_removed_others:
         for node in (a, b):
             removal = rpc.MemberRemoveRequest(ID=cluster.member_id(node))
@@ -108,16 +104,16 @@ def test_a_member_of_an_earlier_restore_stops_nobody(make_cluster, label, tmp_pa
     for node in (a, b):
         lose_disk(node)
         restore(node, backup)
-    a.start()
-    b.start().wait_ready()
+    a.launch()
+    b.start()
     b.client.put(b"second", b"1")
 
-    c.start()
+    c.launch()
     wait_for_alarm(a, b, c)
     for node in (a, b):
         assert node.stop() == 0
-    wait_for_alarm(a.start())  # Even without its quorum, it keeps its data.
-    b.start()
+    wait_for_alarm(a.launch())  # Even without its quorum, it keeps its data.
+    b.launch()
 
     for node in (a, b):
         wait_for_value(node, b"second")
@@ -131,7 +127,7 @@ def test_empty_members_get_the_data_of_a_manually_restored_member(make_cluster, 
     restore(cluster.nodes["b"], save_backup(make_cluster, label, tmp_path / "backup.db"))
 
     for node in cluster:
-        node.start()
+        node.launch()
 
     for node in cluster:
         wait_for_value(node, b"saved")
@@ -151,11 +147,11 @@ def test_restore_is_repeated_after_the_restored_member_has_lost_its_disk(
     # The restored member must die between the join of another member and its own election. Both need an fsync.
     stalls = {node: node.flush_switches()[0] for node in cluster}
     for node in (b, c):
-        wait_until("an empty node", (node.start().data_dir / "empty-node").exists)
+        wait_until("an empty node", (node.launch().data_dir / "empty-node").exists)
         stalls[node].touch()
     if by_hand:
         restore(a, backup)
-    a.start()
+    a.launch()
     wait_until("a has the data", lambda: a.client.get(b"saved", serializable=True, timeout=1).kvs)
     stalls[a].touch()
     for node in (b, c):
@@ -167,7 +163,7 @@ def test_restore_is_repeated_after_the_restored_member_has_lost_its_disk(
 
     if by_hand:
         restore(a, backup)
-    a.start()
+    a.launch()
 
     for node in cluster:
         wait_for_value(node, b"saved")

@@ -38,7 +38,7 @@ def test_members_on_relative_sockets_form_a_cluster_and_add_one(
     cluster.one.client.put(b"k", b"v")
     learner = add_member(cluster, "c")
     learner.wrapper = cluster.one.wrapper
-    learner.start().wait_serving()
+    learner.start()
     request = rpc.RangeRequest(key=b"k", serializable=True)
     wait_until("the learner has the key", lambda: learner.client.KV.Range(request).kvs)
     assert len(list(sockets.iterdir())) == 3
@@ -48,8 +48,8 @@ def test_members_on_relative_sockets_form_a_cluster_and_add_one(
 def test_a_certificate_must_fit_the_name_of_the_socket(make_cluster, monkeypatch, sockets, transport):
     use_sockets(monkeypatch, lambda node: f"unixs://{sockets}/other.invalid:{node.peer_port}")
     a, b = make_cluster(2, start=False, transport=transport, tls="1")
-    a.start()
-    b.start()
+    a.launch()
+    b.launch()
     wait_until(
         "the refusal",
         lambda: any("peer_unreachable" in line and "mismatch" in line for line in a.log().splitlines()),

@@ -12,7 +12,7 @@ import pytest
 
 from harness import paths, peers
 from harness.client import grpc, rpc
-from harness.cluster import add_member, wait_until
+from harness.cluster import add_member, wait_settled, wait_until
 from harness.console_api import add_reader, log_in, require_login, send
 from harness.ctl import ctl_at as ctl
 from harness.doctor import wait_for_doctor
@@ -27,8 +27,7 @@ ROOT = "--user=root:root"
 def start(make_cluster):
     def start_cluster(size, **options):
         cluster = make_cluster(size, of="keyway", tls="0", **options)
-        for node in cluster:
-            node.wait_published()
+        wait_settled(cluster)
         return cluster
 
     return start_cluster
@@ -64,8 +63,8 @@ def test_one_command_raises_a_full_quota_and_a_later_member_has_it(start):
     wait_for_value(cluster, QUOTA, "8GiB", "cluster")
     ctl(node, "alarm", "disarm")
 
+    wait_settled(cluster)  # Each member has then applied the end of the alarm.
     for member in cluster:
-        member.wait_ready()  # The member has then applied the end of the alarm.
         assert not is_full(member)
         assert member.client.status().dbSizeQuota == 8 << 30
     assert cluster.pids == pids
@@ -146,7 +145,7 @@ def test_settings_survive_restarts_and_restores_and_can_be_ignored(start, make_c
     ctl(node, "settings", "set", QUOTA, "8GiB")
     ctl(node, "snapshot", "save", tmp_path / "backup.db")
     node.kill()
-    node.start().wait_ready()
+    node.start()
     assert node.client.status().dbSizeQuota == 8 << 30
 
     ctl(node, "support-bundle", tmp_path / "bundle.tar")
@@ -156,7 +155,7 @@ def test_settings_survive_restarts_and_restores_and_can_be_ignored(start, make_c
 
     node.stop()
     node.wrapper = ["env", "KEYWAY_IGNORE_CLUSTER_SETTINGS=true"]
-    node.start().wait_ready()
+    node.start()
     assert node.client.status().dbSizeQuota == 0
     wait_for_doctor(node, "a ignores the cluster's settings")
     listed = ctl(node, "settings", "list", "-w", "simple")
@@ -168,7 +167,7 @@ def test_settings_survive_restarts_and_restores_and_can_be_ignored(start, make_c
     restored.directory.mkdir(parents=True)
     append_to_file(restored)
     ctl(restored, "snapshot", "restore", tmp_path / "backup.db", "--config", restored.config_path)
-    restored.start().wait_ready()
+    restored.start()
     assert read_values(restored, QUOTA) == {"a": ("8GiB", "cluster")}
 
 

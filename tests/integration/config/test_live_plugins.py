@@ -125,7 +125,7 @@ def test_oidc_rules_never_reach_another_issuer(make_cluster, key, tmp_path):
     node.stop()
     node.auth_section = lambda: [*base, *second]
     starts = node.log().count("ready to serve")
-    node.start()
+    node.launch()
     wait_until("the node is ready", lambda: node.log().count("ready to serve") > starts)
     wait_until("both settings are reported", lambda: node.log().count(" setting_not_applied ") == 2)
     wait_until("the file's rules apply", lambda: put(node, key.issue(partner), b"b1") == "OK")

@@ -44,7 +44,7 @@ def list_pending(node):
 
 
 def test_live_options_apply_and_other_changes_wait_until_they_are_reverted(node):
-    node.start().wait_ready()
+    node.start()
     text = with_node_option(node, 'log_level = "debug"').replace(node.cluster.token, "a-new-secret")
     text += '[limits]\nquota_bytes = "8GiB"\nrequest_bytes_max = "3MiB"\n[cache]\nbytes = "1GiB"\n'
     log = reload(node, text)
@@ -68,7 +68,7 @@ def test_live_options_apply_and_other_changes_wait_until_they_are_reverted(node)
 
 
 def test_the_debug_level_logs_requests_until_it_is_turned_off(node):
-    node.start().wait_ready()
+    node.start()
     reload(node, with_node_option(node, 'log_level = "debug"\nslow_request = "0s"'))
     node.client.put(b"key", b"a private value")
     wait_for_log(node, "request_finished kind=put")
@@ -82,7 +82,7 @@ def test_the_debug_level_logs_requests_until_it_is_turned_off(node):
 
 def test_a_bad_file_changes_nothing(node):
     node.cluster.options["observers"] = [AUDIT]
-    node.start().wait_ready()
+    node.start()
     good = node.config() + '[limits]\nquota_bytes = "8GiB"\n'
     last_line = good.count("\n") + 1
     for text, error in [
@@ -107,7 +107,7 @@ def test_a_bad_file_changes_nothing(node):
 def test_a_cluster_setting_overrides_the_flag_which_overrides_the_file(node):
     command = node.command
     node.command = lambda: [*command(), "--log-level=info"]
-    node.start().wait_ready()
+    node.start()
     log = reload(node, with_node_option(node, 'log_level = "error"'))
     assert "the flag --log-level overrides it" in log
     assert read_values(node, "node.log_level") == {"a": ("info", "flag")}
@@ -123,13 +123,13 @@ def test_a_cluster_setting_overrides_the_flag_which_overrides_the_file(node):
 
 def test_plugins_have_the_clusters_settings_before_clients_are_served(node, tmp_path):
     node.cluster.options["observers"] = [AUDIT, "[backup]", f'to = "{tmp_path}"']
-    node.start().wait_ready()
+    node.start()
     assert "wirtes" in run_ctl(node.endpoint, "settings", "set", "audit-file.log", '["wirtes"]', code=1)
     run_ctl(node.endpoint, "settings", "set", "audit-file.log", '["reads"]')
     run_ctl(node.endpoint, "settings", "set", "backup.keep", "500")
     node.stop()
     start = len(node.log())
-    node.start().wait_ready()
+    node.start()
     before_clients = node.log()[start:].partition("api_listening")[0]
     assert "name=audit-file.log" in before_clients
     assert "setting_changed name=backup.keep old=28 new=500 source=cluster" in before_clients
@@ -141,7 +141,7 @@ def test_the_service_manager_hears_of_a_reload(node):
         manager.settimeout(30)
         manager.bind(f"\0{name}")
         node.wrapper = ["env", f"NOTIFY_SOCKET=@{name}"]
-        node.start()
+        node.launch()
         assert manager.recv(4096).startswith(b"READY=1\n")
         node.signal(signal.SIGHUP)
         assert manager.recv(4096).startswith(b"RELOADING=1\nMONOTONIC_USEC=")
@@ -153,7 +153,7 @@ def test_a_node_of_the_etcd_launcher_says_what_a_reload_does_not_read(make_clust
     command = node.command
     node.command = lambda: [word for word in command() if not word.startswith("--log-level")]
     node.wrapper = ["env", "KEYWAY_IGNORE_CLUSTER_SETTINGS=true"]
-    node.start().wait_ready()
+    node.start()
     assert "cluster_settings_ignored" in node.log()
     node.signal(signal.SIGHUP)
     wait_for_log(node, "config_reloaded")

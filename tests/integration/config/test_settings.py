@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from harness import paths
-from harness.cluster import free_port, wait_until
+from harness.cluster import free_port, wait_settled, wait_until
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -21,7 +21,7 @@ def test_settings_corrected_after_the_first_start_are_not_ignored(make_cluster):
     cluster = make_cluster(3, start=False)
     first = cluster.nodes["a"]
     right, cluster.token = cluster.token, "mistyped"
-    first.start()
+    first.launch()
     wait_until("the directory is there", lambda: "cluster_bootstrapped" in first.log())
     first.stop()
     cluster.token = right
@@ -35,18 +35,17 @@ def test_settings_corrected_after_the_first_start_are_not_ignored(make_cluster):
 def test_a_cluster_founded_by_mistake_is_not_joined_with(make_cluster):
     cluster = make_cluster(3, start=False)
     a, b = cluster.nodes["a"], cluster.nodes["b"]
-    a.start()
+    a.launch()
     wait_until("the directory is there", lambda: "cluster_bootstrapped" in a.log())
     a.stop()
     a.state = "existing"
 
-    a.start()
+    a.launch()
 
     wait_until("it gives up that cluster", lambda: "unused_bootstrap_discarded" in a.log())
     for node in (b, cluster.nodes["c"]):
-        node.start()
-    b.wait_ready()
-    a.wait_ready()
+        node.launch()
+    wait_settled(cluster)
     assert "joined_cluster" in a.log()
 
 
@@ -56,7 +55,7 @@ def test_the_data_of_an_etcd_is_not_taken_for_an_empty_directory(make_cluster):
     store.parent.mkdir(parents=True)
     store.touch()
 
-    node.start()
+    node.launch()
 
     assert "holds the data of an etcd" in last_words(node)
 
@@ -67,7 +66,7 @@ def test_directories_of_two_members_exchanged(make_cluster):
     a.stop(), b.stop()
     a.data_dir, b.data_dir = b.data_dir, a.data_dir
 
-    a.start()
+    a.launch()
 
     assert 'belongs to member \\"b\\"' in last_words(a)
 
@@ -75,11 +74,11 @@ def test_directories_of_two_members_exchanged(make_cluster):
 def test_a_node_that_was_alone_does_not_serve_as_one_of_three(make_cluster):
     a = make_cluster(3, start=False).nodes["a"]
     a.name, a.initial_members = "default", {"default": a}
-    a.start().wait_ready()
+    a.start()
     a.stop()
     a.name, a.initial_members = "a", None
 
-    a.start()
+    a.launch()
 
     assert "belongs to a single-member cluster of" in last_words(a)
     assert "empty its data directory" in last_words(a)
@@ -90,7 +89,7 @@ def test_peer_url_that_only_the_configuration_has(make_cluster):
     node.stop()
     node.peer_port = free_port()
 
-    node.start().wait_ready()
+    node.start()
 
     node.wait_for_log("peer_urls_differ")
     assert "keywayctl member update" in node.log()

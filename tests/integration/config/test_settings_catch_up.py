@@ -39,14 +39,14 @@ def test_a_restarted_member_does_not_use_a_revoked_rule(make_cluster, key, tmp_p
     leader.kill()
     other.kill()
 
-    stale.start()
+    stale.launch()
     with pytest.raises(grpc.RpcError) as refused:
         request = rpc.PutRequest(key=b"a1")
         stale.client.KV.Put(request, metadata=[("token", token)], wait_for_ready=True, timeout=30)
     assert refused.value.code() == grpc.StatusCode.UNAVAILABLE
     assert "identity rules" in refused.value.details()
 
-    leader.start()
+    leader.launch()
     wait_until("the new rule is in force", lambda: put(stale, token, b"b1") == "OK")
     assert put(stale, token) == DENIED
 
@@ -59,7 +59,7 @@ def test_finishing_a_migration_names_the_settings_that_differ(make_cluster, labe
     run_ctl(source.endpoint, "snapshot", "save", backup)
     target.directory.mkdir(parents=True)
     run_ctl(source.endpoint, "snapshot", "restore", backup, "--config", target.command()[-1])
-    target.start().wait_ready()
+    target.start()
     finish = ["migrate", "--from", source.endpoint, "--finish"]
 
     run_ctl(source.endpoint, "settings", "set", "limits.txn_ops_max", "9")

@@ -60,7 +60,7 @@ def test_a_member_keeps_using_such_a_directory_and_says_so(make_cluster: Any) ->
     cluster = make_cluster(1, start=False, tls="0")
     node, store = cluster.one, cluster.directory / "$DISK/storage"
     node.storage_options = [f'dir = "{store}"']
-    node.start().wait_ready()
+    node.start()
 
     assert "path_not_expanded" in node.log() and any(store.iterdir())
     assert 'storage.dir: "$DISK" is not expanded' in run_ctl(node, "doctor", code=None).stdout

@@ -36,7 +36,7 @@ def test_an_imported_permission_for_the_empty_key_shows_no_key(make_cluster, tmp
     node.data_dir.rename(node.data_dir.with_name("replaced"))
     restore = [paths.KEYWAYCTL, "snapshot", "restore", tmp_path / "old.db", "--config", node.config_path]
     subprocess.run(restore, check=True)
-    node.start().wait_ready()
+    node.start()
     require_login(node.client)
     alice, bob = log_in(node.client, "alice"), log_in(node.client, "bob")
 

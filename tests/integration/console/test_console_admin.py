@@ -24,7 +24,7 @@ from harness.pages import (
     tab_to,
 )
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("console-admin")]
+pytestmark = pytest.mark.slow
 
 ISSUER = "https://issuer.test"
 LONG = "long" * 18

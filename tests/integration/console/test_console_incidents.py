@@ -25,7 +25,7 @@ from harness.pages import (
     open_context,
 )
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("console-incidents")]
+pytestmark = pytest.mark.slow
 
 DATE_AND_TIME = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d")
 

@@ -15,7 +15,7 @@ import pytest
 from harness import paths, peers
 from harness.browser import REMOTE_NAME, extend_config, format_url, launch_chromium, make_console_cluster
 from harness.client import prefix_end, rpc
-from harness.cluster import DIE_WITH_PARENT, add_member, wait_until
+from harness.cluster import DIE_WITH_PARENT, add_member, wait_settled, wait_until
 from harness.pages import (
     MARKUP,
     SHOWN_MARKUP,
@@ -31,7 +31,7 @@ from harness.pages import (
 )
 from harness.sample_store import encode_secret, fill_store, put_all
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("console-pages")]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
@@ -643,9 +643,8 @@ def test_open_pages_survive_the_loss_of_the_leader_and_of_their_own_member(page,
         for node in cluster:
             if not node.alive():
                 node.close_client()
-                node.start()
-        for node in cluster:
-            node.wait_ready()
+                node.launch()
+        wait_settled(cluster)
     leader.client.put(b"/failover", b"restarted")
     expect(find_value(page)).to_have_text("restarted")
     expect(page.locator(".banner")).to_be_empty()

@@ -26,7 +26,7 @@ from harness.pages import (
     tab_to,
 )
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("console-past")]
+pytestmark = pytest.mark.slow
 
 FLOODER = "batch<b>"
 VERIFIED = {"name": "reads", "state": "verified", "promise": "Reads work."}
@@ -111,7 +111,7 @@ def test_a_page_opened_afterwards_shows_the_killed_leader_and_the_flooding_clien
     leader.kill()
     find_leader(cluster)
     leader.close_client()
-    leader.start()
+    leader.launch()
     authorize(leader, "root")
     flood_until_recorded(serving)
 
@@ -281,6 +281,6 @@ def test_a_password_logs_in_without_a_quorum_and_the_page_names_the_cause(page, 
     finally:
         for node in others:
             node.close_client()
-            node.start()
+            node.launch()
         for node in cluster:
             authorize(node, "root")

@@ -30,6 +30,7 @@ def test_the_unit_and_fuzz_tests_pass():
     run("node", "--test", *files)
 
 
+@pytest.mark.machine_network
 def test_the_schema_is_current_and_decodes_the_objects_of_kubernetes(need, tmp_path):
     go_folder = pathlib.Path(need(peers.go)).parent
     environment = {**os.environ, "PATH": f"{go_folder}:{os.environ['PATH']}"}

@@ -171,7 +171,7 @@ def test_single_sign_on_opens_the_policy_only_for_the_issuer(make_cluster):
     }
     node.stop()
     node.config = lambda config=node.config: config().replace("https://login", "http://login")
-    assert node.start().wait_exit() != 0
+    assert node.launch().wait_exit() != 0
     assert re.search("sso_issuer.*must begin with https://", node.log())
 
 
@@ -259,7 +259,7 @@ def test_keywayctl_console_closes_an_unused_connection_silently(make_cluster):
 def test_two_handlers_of_one_path_stop_the_start(make_cluster):
     node = make_cluster(1, start=False, observers=[*CONSOLE, *CONSOLE, "read_only = true"]).one
 
-    assert node.start().wait_exit() != 0
+    assert node.launch().wait_exit() != 0
     assert "both handle /ui/" in node.log()
 
 

@@ -20,7 +20,7 @@ from harness.cluster import Cluster, free_port
 from harness.console_api import CONSOLE, require_login
 from harness.pages import click, expect, open_context
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("console-sso")]
+pytestmark = pytest.mark.slow
 
 BUTTON = "Log in with single sign-on"
 

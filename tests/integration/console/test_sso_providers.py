@@ -16,8 +16,6 @@ from harness.console_api import CONSOLE, require_login, send
 from harness.mock_http import Response
 from harness.pages import click, expect, open_context
 
-pytestmark = pytest.mark.xdist_group("sso-providers")
-
 BUTTON = "Log in with single sign-on"
 LOGIN = {"scope": "openid email", "code_challenge": providers.hash_text("verifier"), "redirect_uri": "ui"}
 KEYCLOAK_RULES = {"groups_claim": "realm_access.roles", "audiences": ["keyway", "account"]}
@@ -275,7 +273,7 @@ def test_a_bad_client_stops_the_start(make_cluster, google, google_options, opti
     del google_options["sso_confidential_client"]
     section = oidc.make_section(google.url, **google_options | options)
     node = make_cluster(1, start=False, tls="0", observers=section).one
-    assert node.start().wait_exit() != 0
+    assert node.launch().wait_exit() != 0
     assert re.search(message, node.log())
 
 

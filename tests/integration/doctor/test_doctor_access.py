@@ -75,7 +75,7 @@ def test_every_kind_of_login_diagnoses_a_lost_quorum(label: str, tmp_path: pathl
 
 def test_doctor_says_what_to_do_if_no_endpoint_lists_the_members(make_cluster: Any) -> None:
     cluster = make_cluster(1, tls="0")
-    node, learner = cluster.one, add_member(cluster, "b").start()
+    node, learner = cluster.one, add_member(cluster, "b").launch()
 
     def wait_for_hint(member: Any, hint: str) -> None:
         def has_hint() -> bool:

@@ -81,16 +81,8 @@ def wait_for_text(scene: Scene, finding: Finding) -> None:
 
 
 def list_cases() -> list[Any]:
-    """The rows mostly wait, so each area gets its own worker."""
     return [
-        pytest.param(
-            row,
-            id=name,
-            marks=[
-                pytest.mark.xdist_group(f"faults_{row.area}"),
-                *([pytest.mark.release] if row.is_long else []),
-            ],
-        )
+        pytest.param(row, id=name, marks=[pytest.mark.release] if row.is_long else [])
         for name, row in ROWS.items()
     ]
 

@@ -78,7 +78,7 @@ def test_files_that_only_root_can_read_are_no_fault_of_a_member_that_root_starts
     node.config_path.touch(0o600)
     for path in (node.data_dir, key):
         os.chown(path, NOBODY, NOBODY)
-    node.start().wait_ready()
+    node.start()
     assert (node.data_dir / "storage").stat().st_uid == NOBODY
     original = key.read_text()
 
@@ -90,7 +90,7 @@ def test_files_that_only_root_can_read_are_no_fault_of_a_member_that_root_starts
     key.chmod(0o600)
     wait_until("the check passes", lambda: "restart_check_passed" in node.log())
     assert node.stop() == 0
-    node.start().wait_ready()
+    node.start()
 
 
 @pytest.mark.release
@@ -100,7 +100,7 @@ def test_a_key_command_is_not_run_again(make_cluster: Any) -> None:
     program.write_text(f"#!/bin/sh\necho run >> {runs}\ncat {cluster.master_key_file}\n")
     program.chmod(0o755)
     node.encryption = [f'key_command = ["{program}"]']
-    node.start().wait_ready()
+    node.start()
 
     moved = program.rename(cluster.directory / "moved")
     wait_until("the missing program is reported", lambda: f"{program} does not exist" in node.log())
@@ -164,7 +164,7 @@ def test_another_data_directory_is_no_fault_of_a_volatile_engine(
     )
     node = make_cluster(1, start=False, tls="0").one
     node.storage = str(library)
-    node.start().wait_ready()
+    node.start()
     text = node.config_path.read_text().replace(f'"{node.data_dir}"', f'"{node.directory / "other"}"')
     node.config_path.write_text(text + "\n[broken\n")
     wait_until("the check fails", lambda: "restart_check_failed" in node.log())

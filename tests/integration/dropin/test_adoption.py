@@ -17,11 +17,10 @@ from harness.adoption import (
     start_keyway,
     start_program,
     stop_together,
-    wait_all_ready,
 )
 from harness.backups import everything, hash_at, put_all
 from harness.client import grpc, rpc
-from harness.cluster import WAIT_S, add_member, free_port, wait_until
+from harness.cluster import WAIT_S, add_member, free_port, promote_member, wait_settled, wait_until
 from harness.console_api import send
 from harness.control_plane import on_keyway_by_itself  # noqa: F401
 from harness.ctl import ctl, make_connection_flags
@@ -40,8 +39,7 @@ def make_etcd(make_cluster, need):
         cluster = make_cluster(size, start=False, of="etcd", etcd_flags=[*LOGS_INFO, *flags], **options)
         for node in cluster:
             start_program(node, need(release))
-        wait_all_ready(cluster)
-        cluster.one.wait_published()
+        wait_settled(cluster)
         return cluster
 
     return make
@@ -79,7 +77,7 @@ def test_three_members_switch_one_at_a_time(make_etcd, release):
     a.stop()
     wait_for_line(start_keyway(a), f"c ({c.peer_url})")
     a.kill()
-    start_program(a, release()).wait_ready()
+    start_program(a, release()).wait_settled()
     a.stop()
     start_keyway(a)
     revision = put_key(b, b"after a has left")
@@ -88,7 +86,7 @@ def test_three_members_switch_one_at_a_time(make_etcd, release):
         node.stop()
         cluster.token += "-differs"  # etcd ignores this flag after the bootstrap.
         start_keyway(node)
-    wait_all_ready(cluster)
+    wait_settled(cluster)
 
     for node in cluster:
         assert read_revision(node, b"after a has left") >= revision
@@ -109,7 +107,7 @@ def test_one_member_keeps_everything_returns_and_switches_again(make_etcd, need)
     node.stop()
     database = (node.data_dir / "member/snap/db").read_bytes()
 
-    start_keyway(node).wait_ready()
+    start_keyway(node).wait_settled()
 
     assert (everything(node.client), hash_at(node, before[0])) == (before, history)
     assert (node.data_dir / "member/snap/removed-0/db").read_bytes() == database
@@ -131,7 +129,7 @@ def test_the_writes_and_users_that_are_only_in_the_wal_are_applied(make_etcd, tm
     node = make_etcd(1, f"--wal-dir={tmp_path}/wal").one
     node.stop()
     shutil.copy(node.data_dir / "member/snap/db", tmp_path)
-    node.start().wait_ready()
+    node.start()
     put_all(node.client)
     before, term = everything(node.client), node.client.status().raftTerm
     node.client.Auth.AuthEnable(rpc.AuthEnableRequest())
@@ -143,7 +141,7 @@ def test_the_writes_and_users_that_are_only_in_the_wal_are_applied(make_etcd, tm
     node.kill()
     shutil.copy(tmp_path / "db", node.data_dir / "member/snap")  # As if the database had never been flushed.
 
-    start_keyway(node).wait_ready()
+    start_keyway(node).wait_settled()
 
     assert everything(node.client) == before
     assert node.client.status().raftTerm > term
@@ -179,7 +177,7 @@ def test_the_check_and_the_adoption_find_the_same_obstacles(make_etcd):
     database = c.data_dir / "member/snap/db"
     intact = database.read_bytes()
     database.write_bytes(intact.replace(b"amount=1000", b"amount=9000"))
-    c.start().wait_ready()
+    c.start()
     done = run_check(a)
     assert done.returncode == 1 and "Obstacle: the members' keys differ" in done.stdout, done.stdout
     check_all_refuse(cluster, "so a copy is damaged")
@@ -231,7 +229,7 @@ def test_v2_keys_are_dropped_only_on_request_and_warnings_come_first(make_etcd):
     check_refusal(start_keyway(node), "1 key of the v2 API, such as /service/leader")
     node.cluster.options["etcd_flags"].append("--v2-deprecation=write-only-drop-data")
 
-    start_keyway(node).wait_ready()
+    start_keyway(node).wait_settled()
 
     before, _, after = read_current_log(node).partition("adoption_sealed")
     assert "They are dropped" in before and "--enable-v2:" in before and "--enable-v2:" not in after
@@ -244,7 +242,7 @@ def test_etcds_files_serve_again_after_the_source_is_lost(make_etcd):
     stop_together(cluster)
     for node in cluster:
         start_keyway(node)
-    wait_all_ready(cluster)
+    wait_settled(cluster)
     stop_together(cluster)
     page = (paths.ROOT / "docs/start/migrate-from-etcd.md").read_text()
     recipe = re.search(r"```sh\n *cd /var/lib/etcd\n( *rm proxy.*?)```", page, re.DOTALL)[1]
@@ -263,7 +261,7 @@ def test_a_moved_wal_is_adopted_and_etcd_refuses_even_without_the_seal(make_etcd
     node.stop()
     shutil.copytree(node.data_dir / "member/wal", tmp_path / "wal")
     node.cluster.options["etcd_flags"].append(f"--wal-dir={tmp_path}/wal")
-    start_keyway(node).wait_ready()
+    start_keyway(node).wait_settled()
     revision = put_key(node, b"on Keyway")
     node.kill()
     (node.data_dir / "proxy").unlink()
@@ -285,7 +283,7 @@ def test_imports_of_the_same_contents_belong_to_one_cluster(make_etcd, tmp_path)
             r"Cluster ID: (\w+)",
             ctl("import", "--skip-log-check", node.data_dir, "--data-dir", tmp_path / str(number)),
         )
-        node.start().wait_ready()
+        node.start()
     assert ids[0] == ids[1] != ids[2]
 
 
@@ -303,13 +301,8 @@ def test_the_membership_changes_while_a_member_waits(make_etcd):
     a, b, c = cluster
     a.stop()
     wait_for_line(start_keyway(a), "adoption_waiting")
-    voter = add_member(cluster, "d", via=b).start()
-    promote = rpc.MemberPromoteRequest(ID=voter.member_id)
-    wait_until("the promotion", lambda: b.client.Cluster.MemberPromote(promote))
-    voter.wait_ready()
+    voter = promote_member(add_member(cluster, "d", via=b).start(), b)
     learner = add_member(cluster, "e", via=b).start()
-    b.wait_published()
-    learner.wait_serving()
     revision = put_key(voter, b"key")
     members = read_members(b)
     for node in (a, b, c):
@@ -322,9 +315,9 @@ def test_the_membership_changes_while_a_member_waits(make_etcd):
     assert read_revision(a, b"key") >= revision
     assert read_members(a) == members
     learner.stop()
-    start_keyway(learner).wait_serving()
-    wait_all_ready([a, b, c, voter])
-    start_keyway(add_member(cluster, "f", learner=False)).wait_ready()
+    start_keyway(learner).wait_settled()
+    wait_settled([a, b, c, voter])
+    start_keyway(add_member(cluster, "f", learner=False)).wait_settled()
     learner.stop()
     cluster.hashes_agree()
 
@@ -339,7 +332,7 @@ def test_a_base_file_chooses_the_directories_and_encryption(make_etcd, tmp_path)
     cluster.options["etcd_flags"].append(f"--base-config={base}")
     for node in cluster:
         start_keyway(node)
-    wait_all_ready(cluster)
+    wait_settled(cluster)
     for node in cluster:
         assert read_revision(node, b"key") >= revision
         assert list(node.directory.glob("store/*/data.mdb"))
@@ -354,7 +347,7 @@ def test_members_that_stop_together_under_load_lose_no_write(make_etcd, release)
     stop_together(cluster)
     for node in cluster:
         start_keyway(node)
-    wait_all_ready(cluster)
+    wait_settled(cluster)
     acknowledged = writers.stop()
     loadgen.verify(cluster.one.client.prefix(b"load"), acknowledged)
 

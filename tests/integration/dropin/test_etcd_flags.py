@@ -88,10 +88,9 @@ def test_a_cluster_as_the_clustering_guide_starts_it(make_cluster):
     a.client.put(b"k", b"v")
     assert b.client.get(b"k").kvs[0].value == b"v"
     a.stop()
-    a.start().wait_ready()
+    a.start()
     assert a.client.get(b"k").kvs[0].value == b"v"
     added = add_member(cluster, "d").start()
-    added.wait_serving()
     wait_until("the new member has it", lambda: added.client.get(b"k", serializable=True).kvs)
 
 

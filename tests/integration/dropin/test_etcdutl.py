@@ -63,7 +63,7 @@ def test_the_store_of_a_stopped_member_gives_back_its_room(make_cluster, tmp_pat
 
     assert room() < before / 2 or storage == "rocksdb"  # That one has compacted by itself.
     assert {path.name for path in node.data_dir.iterdir()} == {"storage", "log", "proxy", "revision-times", "flight-record"}
-    node.start().wait_ready()
+    node.start()
     assert everything(node.client) == expected
 
 

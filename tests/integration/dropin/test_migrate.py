@@ -196,7 +196,7 @@ def test_a_migration_outlives_the_token_of_its_login(kind, make_cluster, need, l
     old = make_cluster(1, of="etcd", start=False, name=f"{label}-etcd", tls="0").one
     command = old.command()
     old.command = lambda: [*command, "--auth-token-ttl=1"]
-    old.start().wait_ready()
+    old.start()
     put_all(old.client)
     old.client.Auth.AuthEnable(rpc.AuthEnableRequest())
     new = make_cluster(1, start=False, tls="0").one
@@ -211,14 +211,14 @@ def test_a_migration_outlives_the_token_of_its_login(kind, make_cluster, need, l
     assert process.stderr.read(len("Password: ")) == b"Password: "
     os.write(master, b"root's\n")
     assert b"Start the members of the new cluster now" in process.stdout.readline()
-    new.start()
+    new.launch()
     assert b"Caught up at revision" in process.stdout.readline()
 
     time.sleep(3)  # The token has ended.
     new.stop()
     ctl("--user=root:root's", "put", "k/later", "1", node=old)
     assert b"resuming from revision" in process.stderr.readline() + process.stderr.readline()
-    new.start()
+    new.launch()
     get = [paths.KEYWAYCTL, f"--endpoints={new.endpoint}", "--user=root:root's", "get", "k/later"]
     wait_until("it follows", lambda: subprocess.run(get, capture_output=True).stdout)
     process.kill()
@@ -367,7 +367,7 @@ def test_a_migration_follows_a_busy_cluster_though_it_or_the_new_one_is_killed(k
             change(old.client, 0, 10)
         migration = start()  # Level, while 50 clients write.
         new.kill()
-        new.start().wait_ready()
+        new.start()
     wait_until("it has all", lambda: new.client.revision() == old.client.revision())
     migration.kill()
     migration.communicate()

@@ -395,7 +395,7 @@ def test_the_way_back_without_keyway_states_the_loss_and_ends_old_watches(make_p
     assert "compacted" in watch.stderr and is_writable(old)
     assert "already serves" in pair.run("cutover", "--back", "--yes")
     with pair.start("trial"):
-        new.start().wait_ready()
+        new.start()
         wait_until("the fence", lambda: "CORRUPT" in ctl("alarm", "list", node=new))
     assert f"revision {lost}: put lost" in pair.run("status", code=1)
     old.stop()  # The replaced cluster alone must not pass for the source of an interrupted cutover.
@@ -410,7 +410,7 @@ def test_a_forced_return_hides_no_loss_and_no_second_writable_cluster(make_pair)
         pair.run("cutover", "--yes")
     new.kill()
     assert "has received nothing since the cutover" in pair.run("cutover", "--back", code=1)
-    new.start().wait_ready()
+    new.start()
     new.client.put(b"kept", b"1")
     pair.run("unfence")
     lost = new.client.put(b"lost", b"1").header.revision
@@ -420,7 +420,7 @@ def test_a_forced_return_hides_no_loss_and_no_second_writable_cluster(make_pair)
     pair.run("cutover", "--back", "--yes", "--accept-loss", "--bump-revision=10")
 
     assert "add --accept-loss" in pair.run("end", "--yes", code=1)
-    new.start().wait_ready()
+    new.start()
     said = pair.run("status", code=1)
     assert f"has these writes:\n  revision {lost}: put lost (1 bytes)\n" in said
     assert "Both clusters accept writes" in said

@@ -158,8 +158,8 @@ def test_one_endpoint_finds_the_other_members_even_while_it_is_down(make_pair):
     old, (first, second, _) = pair.old.one, pair.new
     pair.ends = (old.endpoint, first.endpoint)
     with pair.trial():
-        wait_until("the version", lambda: read_versions(first.endpoint)["cluster_version"] == NEWEST_VERSION)
-        first.wait_published()
+        first.wait_settled()
+        assert read_versions(first.endpoint)["cluster_version"] == NEWEST_VERSION
         switch(pair)
 
         first.stop()
@@ -211,7 +211,7 @@ def test_the_opposite_cutover_cancels_a_takeover(make_pair):
         new.kill()
         with pair.start(*TAKE_OVER, "--bump-revision=100000000"):
             wait_until("the bump", lambda: old.client.revision() > revision)
-        new.start().wait_ready()
+        new.start()
         wait_until("the fence", lambda: "CORRUPT" in ctl("alarm", "list", node=new))
 
         pair.run("cutover", "--yes")

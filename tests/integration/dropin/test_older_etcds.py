@@ -24,7 +24,7 @@ def test_the_database_of_an_older_etcd_is_imported(kind, make_cluster, tmp_path,
 
     restore(node, tmp_path / "db", command=("import",))
 
-    client = node.start().wait_ready() and node.client
+    client = node.start().client
     pairs = [kv.KeyValue.FromString(base64.b64decode(pair)) for pair in told["pairs"]]
     assert everything(client) == (told["revision"], pairs)
     assert client.hash_kv(told["revision"]).hash == told["hash"]

@@ -39,8 +39,11 @@ def build(part, tmp_path):
         copy = shutil.copytree(source.parent, tmp_path / name) / source.name
         copy.write_text(copy.read_text().replace("@NAME@", name))
         includes = [f"-I{part('include')}", f"-I{part('cpp')}"]
-        command = [*COMPILERS[source.suffix], *includes, "-fPIC", "-shared", "-pthread"]
-        subprocess.run([*command, "-o", library, copy, *libraries], check=True)
+        command = [*COMPILERS[source.suffix], *includes, "-fPIC", "-pthread"]
+        # The sources of a release never change. With relative paths, ccache finds their objects again.
+        cache = ["env", f"CCACHE_BASEDIR={tmp_path}", "ccache"] if shutil.which("ccache") else []
+        subprocess.run(["nice", *cache, *command, "-c", "-o", f"{name}.o", copy], cwd=tmp_path, check=True)
+        subprocess.run([*command, "-shared", "-o", library, f"{name}.o", *libraries], cwd=tmp_path, check=True)
         return library
 
     return compile_it
@@ -176,7 +179,7 @@ def test_an_old_plugin_in_rust_runs(make_cluster, part, tmp_path):
     manifest.write_text(text)
     environment = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target")}
     environment |= {"CARGO_PROFILE_DEV_DEBUG": "0", "CARGO_INCREMENTAL": "0"}
-    subprocess.run(["cargo", "build", "--offline"], cwd=crate, check=True, env=environment)
+    subprocess.run(["nice", "cargo", "build", "--offline"], cwd=crate, check=True, env=environment)
     (tmp_path / "keys").write_text(f"{hashlib.sha256(b'secret').hexdigest()} root\n")
     cluster = make_cluster(1, start=False, tls="0")
     library = tmp_path / "target" / "debug" / "libauth_api_keys.so"

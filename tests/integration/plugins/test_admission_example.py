@@ -32,7 +32,7 @@ def library(kind, sdk, tmp_path_factory):
     (folder / "plugin.cc").write_text(extended)
     flags = {"asan": "-fsanitize=address,undefined", "tsan": "-fsanitize=thread"}.get(paths.SANITIZED, "")
     environment = {**os.environ, "CMAKE_PREFIX_PATH": str(sdk), "CXXFLAGS": flags}
-    for command in (["cmake", "-B", "build"], ["cmake", "--build", "build"]):
+    for command in (["nice", "cmake", "-B", "build"], ["nice", "cmake", "--build", "build"]):
         done = subprocess.run(
             command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300, check=False
         )

@@ -117,11 +117,11 @@ def test_an_etcd_moves_in_loses_two_members_and_moves_out(kind, make_cluster, ne
     record.stop()
     assert last.stop() == 0
     recover(last)
-    last.start().wait_ready()
+    last.start()
     record.check(last)
     spare = make_cluster(1, start=False, name=f"{label}-spare", tls="0").one
     restore(spare, *files)
-    spare.start().wait_ready()
+    spare.start()
     record.check(spare, up_to=saved)
     spare.kill()
 

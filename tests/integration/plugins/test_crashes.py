@@ -10,7 +10,7 @@ import pytest
 
 from harness import disk
 from harness.client import Client, grpc
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.loadgen import Writers, verify
 from harness.watcher import Watcher
 
@@ -72,9 +72,8 @@ def test_nothing_is_lost_and_all_are_back(make_cluster, kind, size):
             crash(cluster, disks)
             for node in cluster:
                 if not node.alive():
-                    node.start()
-            for node in cluster:
-                node.wait_ready()
+                    node.launch()
+            wait_settled(cluster)
 
             acknowledged.update(writers.stop())
             verify(cluster.leader().client.prefix(PREFIX), acknowledged)

@@ -31,8 +31,8 @@ def libraries(keyway_only, sdk, tmp_path_factory):
     environment = {**os.environ, "CMAKE_PREFIX_PATH": str(sdk), "CFLAGS": flags, "CXXFLAGS": flags}
     for name in EXAMPLES:
         copy = shutil.copytree(SOURCES / name, place / name)
-        run("cmake", "-G", "Ninja", "-S", copy, "-B", copy / "build", env=environment)
-        run("cmake", "--build", copy / "build")
+        run("nice", "cmake", "-G", "Ninja", "-S", copy, "-B", copy / "build", env=environment)
+        run("nice", "cmake", "--build", copy / "build")
     return {name: place / name / "build" / f"{name}.so" for name in EXAMPLES}
 
 
@@ -95,7 +95,7 @@ def test_engines_of_others_hold_the_same_as_lmdb_over_kills(make_cluster, librar
         victim.kill()
         before = wait_until("a leader", others[0].client.revision)
         wait_until("it goes on", lambda: others[0].client.revision() > before + 300)
-        victim.start().wait_ready()
+        victim.start()
         everything.update(writers.stop())
         cluster.hashes_agree()
     for node in nodes:

@@ -61,7 +61,7 @@ def test_the_validator_finds_the_defect(library: pathlib.Path, bug: str, test: s
 
 def test_the_host_refuses_a_request_whose_decision_is_late(library: pathlib.Path, make_cluster: Any) -> None:
     section = ["[[admission]]", f'plugin = "{library}"', 'bug = "answers_at_stop"']
-    node = make_cluster(1, start=False, tls="0", observers=section).one.start()
+    node = make_cluster(1, start=False, tls="0", observers=section).one.launch()
     wait_until(
         "the member has a leader", lambda: node.client.status().leader and "ready to serve" in node.log()
     )
@@ -70,5 +70,5 @@ def test_the_host_refuses_a_request_whose_decision_is_late(library: pathlib.Path
     )
     assert node.stop() == 0
     node.cluster.options["observers"] = []
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"k").count == 0

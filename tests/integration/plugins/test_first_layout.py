@@ -61,7 +61,7 @@ def test_the_principal_is_authorized_as_a_user(make_cluster, tmp_path, user, exp
     assert node.stop() == 0
 
     cluster.options["observers"] = witness_section(tmp_path, "3d2d571", user)
-    node.start()
+    node.launch()
 
     assert expected in verdict(node)
     assert node.stop() == 0

@@ -130,6 +130,7 @@ class MutantNode(KeywayNode):
             peers["absent"] = "http://127.0.0.1:1"
         members = [f'{name} = "{url}"' for name, url in peers.items()]
         lines = ["[node]", f'name = "{self.name}"', f'data_dir = "{self.data_dir}"']
+        lines += [f'advertise_client_urls = ["{self.client_url}"]']
         lines += ["[cluster.members]", *members]
         lines += ["[raft]", "log_entries_kept = 10", "[cache]", 'bytes = "1MiB"']
         lines += ["[check]", f'level = "{self.level}"', 'deadline_warn = "500ms"']
@@ -161,7 +162,7 @@ def make_node(kind, label):
         node = cluster.one
         node.case = case
         node.level = level
-        return node.start()
+        return node.launch()
 
     yield make
     for cluster in made:
@@ -185,7 +186,7 @@ def load(node, case):
                 node.client.hash_kv(0)  # A hash makes the node write its engine first.
         if case is None or case.reads:
             node.stop()  # The records are in no cache then.
-            node.start().wait_ready()
+            node.start()
             node.client.KV.Range(rpc.RangeRequest(key=b"key-", range_end=b"key."))
     except grpc.RpcError:
         pass  # The node is about to end, or holds its answers back.
@@ -200,7 +201,7 @@ def has_ended_after_a_put(node):
 
 def present_credentials(node):
     """Enables authentication, and presents the mutant's token and a password."""
-    node.wait_ready()
+    node.wait_settled()
     auth = node.client.Auth
     auth.UserAdd(rpc.AuthUserAddRequest(name="root", options={"no_password": True}))
     auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"))

@@ -114,7 +114,7 @@ def test_a_single_node_runs_without_a_transport_and_says_why_it_takes_no_member(
     config = config[:begin] + config[config.index("[[api]]", begin) :]
     monkeypatch.setattr(node, "config", lambda: config)
 
-    node.start().wait_ready()
+    node.start()
     node.client.put(b"k", b"v")
     with pytest.raises(grpc.RpcError) as refusal:
         node.client.Cluster.MemberAdd(rpc.MemberAddRequest(peerURLs=["http://127.0.0.1:1"]))

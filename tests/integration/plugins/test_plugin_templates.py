@@ -71,7 +71,7 @@ def build(sdk, folder, kind, language):
     environment = {**os.environ, "CARGO_TARGET_DIR": str(folder / "target")}
     environment |= {"CARGO_PROFILE_DEV_DEBUG": "0", "CARGO_INCREMENTAL": "0"}
     for command in commands:
-        done = subprocess.run(command, cwd=place.parent, capture_output=True, text=True, env=environment)
+        done = subprocess.run(["nice", *command], cwd=place.parent, capture_output=True, text=True, env=environment)
         if done.returncode != 0 or "warning:" in done.stdout + done.stderr:
             return f"{command}\n{done.stdout}{done.stderr}"
         if command is commands[0]:
@@ -165,7 +165,7 @@ def test_wrappers_pass_everything_through(built, make_cluster, kind, language):
     node.client.Maintenance.Defragment(rpc.DefragmentRequest())
     assert node.stop() == 0
     node.cluster.options["observers"] = []
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"k").kvs[0].value == b"v"
 
 
@@ -207,7 +207,7 @@ def test_a_new_engine_keeps_its_data(start, language):
     node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"k50"))
     assert node.stop() == 0
 
-    node.start().wait_ready()
+    node.start()
 
     kept = [f"k{i:02}".encode() for i in range(100) if i != 50]
     assert [pair.key for pair in node.client.prefix(b"k")] == kept
@@ -227,7 +227,7 @@ def test_a_new_rust_engine_is_defragmented_while_it_runs(start):
 
     assert journal.stat().st_size < 500_000
     node.kill()
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"key").kvs[0].value == bytes(100_000)
 
 
@@ -243,7 +243,7 @@ def test_a_new_engine_is_restored_and_encrypted(start, language, tmp_path):
     text = node.config()
     node.config = lambda: f'{text}\n[encryption]\nkey_file = "{tmp_path}/master.key"\n'
 
-    node.start().wait_ready()
+    node.start()
 
     assert node.client.get(b"key").kvs[0].value == b"value"
 
@@ -255,7 +255,7 @@ def test_a_new_log_has_what_was_acknowledged_after_kill_9(start, language):
         node.client.put(f"k{i:02}".encode(), b"v")
     node.kill()
 
-    node.start().wait_ready()
+    node.start()
 
     assert len(list(node.client.prefix(b"k"))) == 20
 
@@ -268,7 +268,7 @@ def test_a_new_transport_carries_a_cluster_through_the_loss_of_its_leader(start,
     leader.kill()
     follower = cluster.followers()[0]
     wait_until("a write after the loss", lambda: follower.client.put(b"b", b"2", timeout=2))
-    leader.start().wait_ready()
+    leader.start()
 
     assert leader.client.get(b"b").kvs[0].value == b"2"
 
@@ -300,7 +300,7 @@ def test_only_valid_urls_of_the_etcd_api_are_advertised(built, make_cluster, key
     line = f'advertise_client_urls = ["{dropped}", "{node.client_url}"]' if has_invalid_url else ""
     text = re.sub(r"advertise_client_urls = .*", line, node.config())
     node.config = configured(text, "[[api]]", f'plugin = "{built[("api", "c")]}"\nlisten = "{other}"')
-    node.start().wait_ready()
+    node.start()
 
     def list_urls():
         return list(node.client.Cluster.MemberList(rpc.MemberListRequest()).members[0].clientURLs)

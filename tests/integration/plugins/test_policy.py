@@ -429,7 +429,7 @@ def test_the_example_policy_in_open_policy_agent(
     section = read_blocks(GUIDE, "toml")[0]
     with run_opa(need(peers.opa)) as port:
         sections = [*static_section(tmp_path, key), section.replace("8181", port), 'timeout = "5s"']
-        node = make_cluster(1, start=False, tls="0", observers=sections).one.start()
+        node = make_cluster(1, start=False, tls="0", observers=sections).one.launch()
         wait_until(
             "the policy denies a put",
             lambda: outcome(node.client.put, b"/teams/a/1", b"1").startswith(DENIED),

@@ -38,7 +38,7 @@ def cargo(sdk, tmp_path_factory):
         shutil.copytree(folder, copy)
         manifest = (copy / "Cargo.toml").read_text()
         (copy / "Cargo.toml").write_text(manifest.replace('"/usr/share/', f'"{sdk}/share/'))
-        command = [CARGO, *words, "--offline"]
+        command = ["nice", CARGO, *words, "--offline"]
         done = subprocess.run(command, cwd=copy, capture_output=True, text=True, env={**environment, **more})
         assert done.returncode == 0 and "warning:" not in done.stderr, done.stdout + done.stderr
         return target / "debug"

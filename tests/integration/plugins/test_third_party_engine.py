@@ -41,7 +41,7 @@ def test_defrag_refuses_a_running_member_and_takes_its_configuration(node: Any) 
 
     assert "the store takes" in ctl("defrag", "--config", node.config_path)
 
-    node.start().wait_ready()
+    node.start()
     assert everything(node.client) == expected
 
 
@@ -62,7 +62,7 @@ def test_offline_commands_find_the_engine_of_a_moved_directory(node: Any, tmp_pa
         ctl(*command, "--data-dir", moved, env=with_base)
 
     shutil.move(moved, node.data_dir)
-    node.start().wait_ready()
+    node.start()
     assert everything(node.client) == expected
 
 
@@ -88,7 +88,7 @@ def test_defrag_follows_a_change_of_engine(node: Any) -> None:
 
     assert set(node.data_dir.iterdir()) == names
     assert new.stat().st_ino != inode
-    node.start().wait_ready()
+    node.start()
     assert everything(node.client) == expected
 
 

@@ -72,7 +72,7 @@ def test_a_stack_of_two_wrappers_and_encryption_works_in_the_node_and_offline(
     shutil.rmtree(store)
     shutil.move(copy, store)
     assert find_secrets(read_files(node.data_dir)) == set()
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"secret-key").kvs[0].value == b"secret-value"
 
 
@@ -90,7 +90,7 @@ def test_a_volatile_engine_of_an_earlier_release_can_be_wrapped(make_cluster, wr
     node.client.put(b"secret-key", b"secret-value")
     node.kill()
     assert find_secrets(read_files(node.data_dir)) == set()
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"secret-key").kvs[0].value == b"secret-value"
 
 

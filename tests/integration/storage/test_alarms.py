@@ -128,10 +128,7 @@ def test_alarm_and_hashes_survive_a_restart(make_cluster, storage):
     assert alarms(client, rpc.AlarmRequest.ACTIVATE, 7, rpc.CORRUPT) == [(7, rpc.CORRUPT)]
     for node in cluster:
         node.stop()
-    for node in cluster:
-        node.start()
-    for node in cluster:
-        node.wait_ready()
+    cluster.start()
 
     client = cluster.leader().client
     assert refusal(client.put, b"k", b"1")[0] == grpc.StatusCode.DATA_LOSS

@@ -89,7 +89,7 @@ def read(node, number, serializable=False):
 def test_a_watch_does_not_skip_what_a_page_has_lost_under_a_running_node(make_cluster):
     node = make(make_cluster, 1, "lmdb").one
     assert node.stop() == 0
-    node.start().wait_ready()
+    node.start()
     with open(node.data_dir / "storage" / "data.mdb", "r+b", 0) as file:
         file.seek(LmdbFile(node).find_record_page(value(100)) + 12)
         file.write(struct.pack("H", 18))  # The page has one record.
@@ -108,7 +108,7 @@ def test_single_node_with_a_damaged_value_serves_the_others(make_cluster):
     node = make(make_cluster, 1, "lmdb").one
     assert node.stop() == 0
     assert flip(node.data_dir / "storage", value(100)) > 0
-    node.start()
+    node.launch()
     wait_until("it answers", lambda: read(node, 0) == value(0))
     for number in range(KEYS):
         assert read(node, number) == (value(number) if number != 100 else "refused")
@@ -117,7 +117,7 @@ def test_single_node_with_a_damaged_value_serves_the_others(make_cluster):
     is_read_only(node)
     assert "state_damaged" in node.log() and "k/00100" not in node.log()
     node.kill()  # Nor does another start forget it.
-    node.start()
+    node.launch()
     wait_until("it answers", lambda: read(node, 0) == value(0))
     is_read_only(node)
 
@@ -125,7 +125,7 @@ def test_single_node_with_a_damaged_value_serves_the_others(make_cluster):
     notes = recover(node)["notes"]
     assert any('"k/00100" at revision' in note for note in notes), notes
     assert (node.data_dir / "storage.recovered").is_dir()  # Nothing is written into a damaged store.
-    node.start().wait_ready()
+    node.start()
     wait_until("readiness", lambda: http(node, "/readyz")[0] == 200)
     assert not node.client.status().errors
     assert {pair.key: pair.value for pair in node.client.prefix(b"k/")} == {
@@ -133,7 +133,7 @@ def test_single_node_with_a_damaged_value_serves_the_others(make_cluster):
     }
     node.client.put(b"k/00100", value(100))
     node.kill()
-    node.start().wait_ready()
+    node.start()
     assert read(node, 100) == value(100)
 
 
@@ -154,7 +154,7 @@ def test_single_node_with_a_damaged_block_tells_nothing_wrong(make_cluster, stor
         lose_page(node, value(100))
     else:
         assert flip(node.data_dir / "storage", value(100)) > 0
-    node.start()
+    node.launch()
     wait_until("it answers", lambda: read(node, 0, serializable=True) == value(0))
     found = [read(node, number, serializable=True) for number in range(KEYS)]
     there = [number for number in range(KEYS) if found[number] is not None]
@@ -166,7 +166,7 @@ def test_single_node_with_a_damaged_block_tells_nothing_wrong(make_cluster, stor
     node.kill()
     told = ctl("member", "recover", "--data-dir", node.data_dir, "--yes")
     assert "a part cannot be read" in told and "storage.recovered" in told
-    node.start().wait_ready()
+    node.start()
     assert [pair.key for pair in node.client.prefix(b"k/")] == [b"k/%05d" % number for number in there]
     node.client.put(b"k", b"1")
     assert node.client.hash_kv(0).hash  # Reads all of it.
@@ -228,12 +228,12 @@ def test_a_damaged_page_of_a_large_delete_costs_no_other_page(make_cluster, dama
     damage(data, lambda sub: data.index(struct.pack(">QI", revision, sub) + b"\n\tgone/"))
     path.write_bytes(data)
 
-    node.start()
+    node.launch()
     wait_until("it answers", lambda: read(node, 0, serializable=True) == value(0))
     is_read_only(node)
     node.kill()
     recover(node)
-    node.start().wait_ready()
+    node.start()
     assert min(1, lost_max) <= len(node.client.prefix(b"gone/")) <= lost_max  # Those of a page.
     assert read(node, 0) == value(0)
     node.client.put(b"k", b"1")
@@ -258,7 +258,7 @@ def test_a_recovery_heals_a_store_that_does_not_find_what_it_has(make_cluster):
     for kept in ("storage.recovered", "storage.recovered.2"):
         assert node.stop() == 0
         mislead_branches(node)
-        node.start()
+        node.launch()
         wait_until("it answers", lambda: read(node, 0) == value(0))
         assert "refused" in [read(node, number, serializable=True) for number in range(KEYS)]
 
@@ -266,7 +266,7 @@ def test_a_recovery_heals_a_store_that_does_not_find_what_it_has(make_cluster):
         data = (node.data_dir / "storage" / "data.mdb").read_bytes()  # The node may have written a checkpoint.
         assert any("lookups by key miss" in note for note in recover(node)["notes"])
         assert (node.data_dir / kept / "data.mdb").read_bytes()[8192:] == data[8192:]
-        node.start().wait_ready()
+        node.start()
         assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
         node.client.put(b"k", b"1")
 
@@ -275,7 +275,7 @@ def test_an_entry_that_needs_a_record_which_is_not_found_does_not_fail_each_reco
     node = make(make_cluster, 1, "lmdb").one
     assert node.stop() == 0
     mislead_branches(node)
-    node.start().wait_ready()
+    node.start()
     # It stays in the log: the member cannot tell whether all the values are not empty.
     filled = rpc.Compare(key=b"k/", range_end=b"k0", target="VALUE", result="GREATER", value=b"")
     put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"1"))
@@ -285,7 +285,7 @@ def test_an_entry_that_needs_a_record_which_is_not_found_does_not_fail_each_reco
         node.kill()
     assert isinstance(txn.exception(), grpc.RpcError)
     assert any("lookups by key miss" in note for note in recover(node)["notes"])
-    node.start().wait_ready()
+    node.start()
     assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
     assert node.client.get(b"k").kvs[0].value == b"1"
 
@@ -309,7 +309,7 @@ def test_a_damaged_store_that_is_a_mount_point_is_refused_before_it_is_copied(ma
     node.storage_options = [f'dir = "{store}/within"']
     node.config_path.write_text(node.config())
     subprocess.run(command, check=True, capture_output=True, timeout=60 * paths.SLOWNESS)
-    node.start().wait_ready()
+    node.start()
     assert len(node.client.prefix(b"k/")) == KEYS - 1
 
 
@@ -326,7 +326,7 @@ def test_the_copy_of_a_damaged_store_lies_where_the_store_does(make_cluster):
     assert flip(store, value(100)) > 0
     ctl("member", "recover", "--config", node.config_path, "--yes")
     assert link.is_symlink() and sorted(path.name for path in store.parent.iterdir()) == ["store", "store.recovered"]
-    node.start().wait_ready()
+    node.start()
     assert len(node.client.prefix(b"k/")) == KEYS - 1
     node.client.put(b"k", b"1")
 
@@ -339,11 +339,11 @@ def test_a_start_that_is_refused_deletes_nothing(make_cluster):
     outrun(node)
     assert node.stop() == 0
     assert flip(node.data_dir / "storage", b"applied") > 0
-    assert node.start().wait_exit(90 * paths.SLOWNESS) != 0
+    assert node.launch().wait_exit(90 * paths.SLOWNESS) != 0
     assert "entries are missing" in node.log()
 
     assert flip(node.data_dir / "storage", b"appmied") > 0
-    node.start().wait_ready()
+    node.start()
     assert len(node.client.prefix(b"k/")) == KEYS
 
 
@@ -351,7 +351,7 @@ def test_a_start_that_is_refused_deletes_nothing(make_cluster):
 def test_single_node_finds_damage_while_it_runs(make_cluster, storage):
     node = make(make_cluster, 1, storage).one
     node.kill()
-    node.start().wait_ready()  # Nothing is in its cache now.
+    node.start()  # Nothing is in its cache now.
     assert flip(node.data_dir / "storage", value(100)) > 0
     assert read(node, 100) == "refused"
     assert read(node, 0) == value(0) and read(node, KEYS - 1) == value(KEYS - 1)
@@ -374,7 +374,7 @@ def test_two_of_three_members_are_damaged(make_cluster):
         assert node.stop() == 0
         assert flip(node.data_dir / "storage", value(100)) > 0
     for node in (first, second):
-        node.start()
+        node.launch()
     for node in (first, second):
         wait_until("it answers", lambda n=node: read(n, 0) == value(0))
         assert read(node, 100) == "refused"
@@ -399,7 +399,7 @@ def test_members_that_differ_without_a_majority_stay(make_cluster):
     other, changed = cluster.leader_first()
     assert changed.stop() == 0
     forge(changed.data_dir)
-    changed.start()
+    changed.launch()
     for node in cluster:
         wait_until(f"{node.name} knows", lambda n=node: "state_damaged" in n.log())
         wait_until("it says so", lambda n=node: http(n, "/readyz")[0] == 503)
@@ -407,7 +407,7 @@ def test_members_that_differ_without_a_majority_stay(make_cluster):
         assert len(node.client.prefix(b"hay/")) == 200
     for node in cluster:
         node.kill()
-        node.start()
+        node.launch()
     for node in cluster:  # It is not forgotten.
         wait_until("it answers", lambda n=node: n.client.prefix(b"hay/"))
         is_read_only(node)
@@ -415,7 +415,7 @@ def test_members_that_differ_without_a_majority_stay(make_cluster):
     for node in cluster:
         node.kill()
     assert any("states differ" in note for note in recover(other)["notes"])
-    other.start().wait_ready()
+    other.start()
     other.client.put(b"k", b"1")
     join(cluster, changed, other)
     cluster.hashes_agree()

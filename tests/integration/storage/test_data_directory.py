@@ -10,7 +10,7 @@ import pytest
 
 from harness import paths, peers
 from harness.client import rpc
-from harness.cluster import add_member, free_port, wait_until
+from harness.cluster import add_member, free_port, promote_member, wait_until
 
 NOBODY = 65534
 SMALL_LOG = ['segment_bytes = "64KiB"']
@@ -34,7 +34,7 @@ def test_force_new_cluster_keeps_ids_and_history_and_acts_once(make_cluster):
     lost.close()
     set_force_new_cluster(survivor)
 
-    survivor.start().wait_ready()
+    survivor.start()
 
     header = survivor.client.put(b"k", b"3").header
     assert (header.cluster_id, header.member_id) == (first.cluster_id, first.member_id)
@@ -45,12 +45,12 @@ def test_force_new_cluster_keeps_ids_and_history_and_acts_once(make_cluster):
     # The option is left in the configuration by mistake, and even copied to the new member.
     added = add_member(cluster, "c")
     set_force_new_cluster(added)
-    added.start()
+    added.launch()
     wait_until("c has the data", lambda: added.client.get(b"k", serializable=True).kvs)
     for node in (survivor, added):
         node.kill()
-        node.start()
-    survivor.wait_ready()
+        node.launch()
+    survivor.wait_settled()
     survivor.client.put(b"after", b"1")
     wait_until("c follows", lambda: added.client.get(b"after", serializable=True).kvs)
     assert list_member_ids(survivor) == {first.member_id, added.member_id}
@@ -64,17 +64,14 @@ def test_forced_member_does_not_follow_a_member_that_the_old_cluster_added(make_
     leader, forced, _ = cluster.leader_first()
     forced_id = cluster.member_id(forced)
     assert forced.stop() == 0
-    added = add_member(cluster, "d", via=leader).start()
-    added.wait_serving()
-    promotion = rpc.MemberPromoteRequest(ID=added.member_id)
-    wait_until("the promotion", lambda: leader.client.Cluster.MemberPromote(promotion))
+    added = promote_member(add_member(cluster, "d", via=leader).start(), leader)
     cluster.move_leader(added)
     added.client.put(b"old", b"1")
     for node in cluster:
         if node is not forced:
             node.pause()
     set_force_new_cluster(forced)
-    forced.start().wait_ready()
+    forced.start()
     forced.client.put(b"forced", b"acknowledged")
 
     added.resume()
@@ -93,13 +90,13 @@ def test_a_member_that_was_refused_joins_without_another_wipe(make_cluster):
     removal = rpc.MemberRemoveRequest(ID=cluster.member_id(wiped))
     wiped.kill()
     shutil.rmtree(wiped.data_dir)
-    assert wiped.start().wait_exit() == 5
+    assert wiped.launch().wait_exit() == 5
     wait_until("it is removed", lambda: leader.client.Cluster.MemberRemove(removal))
     addition = rpc.MemberAddRequest(peerURLs=[wiped.peer_url], isLearner=True)
     wait_until("it is added", lambda: leader.client.Cluster.MemberAdd(addition))
     wiped.state = "existing"
 
-    wiped.start()
+    wiped.launch()
 
     assert (
         wait_until("it has the data", lambda: wiped.client.get(b"k", serializable=True).kvs)[0].value == b"1"
@@ -111,16 +108,16 @@ def test_a_first_start_that_cannot_listen_leaves_nothing_behind(make_cluster, po
     node = make_cluster(1, start=False, log_options=SMALL_LOG).one
     address = ("127.0.0.1", getattr(node, port))
     with socket.create_server(address):
-        assert node.start().wait_exit() == 1
+        assert node.launch().wait_exit() == 1
     assert not node.data_dir.exists()
 
-    node.start().wait_ready()
+    node.start()
     node.client.put(b"k", b"1")
     node.kill()
     with socket.create_server(address):
-        assert node.start().wait_exit() == 1
+        assert node.launch().wait_exit() == 1
 
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"k").kvs[0].value == b"1"
 
 
@@ -130,7 +127,7 @@ def test_a_failed_first_start_keeps_a_users_file_named_proxy(make_cluster):
     (node.data_dir / "proxy").write_text("the user's file")
 
     with socket.create_server(("127.0.0.1", node.client_port)):
-        assert node.start().wait_exit() == 1
+        assert node.launch().wait_exit() == 1
 
     assert {path.name: path.read_text() for path in node.data_dir.iterdir()} == {"proxy": "the user's file"}
 
@@ -142,9 +139,9 @@ def test_a_failed_start_keeps_data_that_it_reached_through_a_missing_directory(m
     node.data_dir = node.directory / "missing" / ".." / node.data_dir.name
 
     with socket.create_server(("127.0.0.1", node.client_port)):
-        assert node.start().wait_exit() == 1
+        assert node.launch().wait_exit() == 1
 
-    node.start().wait_ready()
+    node.start()
     assert [pair.value for pair in node.client.get(b"k").kvs] == [b"1"]
 
 
@@ -155,13 +152,13 @@ def test_root_leaves_only_files_of_the_directorys_owner(make_cluster):
     node.data_dir.mkdir(parents=True)
     os.chown(node.data_dir, NOBODY, NOBODY)
 
-    node.start().wait_ready()
+    node.start()
     node.stop()
 
     assert {path.stat().st_uid for path in node.data_dir.rglob("*")} == {NOBODY}
     os.chown(node.data_dir / "storage", 0, 0)
     node.wrapper = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
-    assert node.start().wait_exit() == 1
+    assert node.launch().wait_exit() == 1
     assert f"chown -R {NOBODY} {node.data_dir}/storage" in node.log().splitlines()[-1]
 
 
@@ -214,4 +211,4 @@ def test_etcd_refuses_a_keyway_directory(make_cluster, need):
     done = subprocess.run(command, capture_output=True, timeout=90)
 
     assert done.returncode != 0 and not (node.data_dir / "member" / "wal").exists()
-    node.start().wait_ready()
+    node.start()

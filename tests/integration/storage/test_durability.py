@@ -34,7 +34,7 @@ def test_no_acknowledgement_before_the_sync(make_cluster, kind, need, label):
     node.wrapper = ["strace", "-D", "-f", "-ttt", "-s", "300", "-o", str(trace)]
     node.wrapper += ["-e", "trace=read,recvfrom,recvmsg,readv,write,sendto,sendmsg,writev,"
                      "fdatasync,fsync,sync_file_range,msync"]  # fmt: skip
-    node.start().wait_ready(60)
+    node.start()
     loadgen.run(
         node.endpoint,
         *["--order", "sequential", "--prefix", "synced/", "--count", PUTS, "--value-size", "40"],
@@ -116,7 +116,7 @@ def newest_segment(node):
 
 
 def boot_and_read(node):
-    node.start().wait_ready()
+    node.start()
     with Client(node.endpoint) as client:
         return {pair.key: pair.mod_revision for pair in client.prefix(b"torn/")}
 
@@ -200,7 +200,7 @@ def test_damage_before_the_tail_is_never_silent(killed_node):
             segment.seek(where)
             segment.write(bytes([byte ^ (1 << dice.randrange(8))]))
         log_size = len(node.log())
-        node.start()
+        node.launch()
 
         def outcome():
             if not node.alive():
@@ -228,7 +228,7 @@ def test_every_kill_point_keeps_the_acknowledged(make_cluster):
         wait_until("some writes", lambda: node.client.revision() > target, interval=0.01)
         node.kill()
         acknowledged = writers.stop()
-        node.start().wait_ready()
+        node.start()
         loadgen.verify(node.client.prefix(b"busy/%d/" % round_number), acknowledged)
 
 
@@ -241,17 +241,17 @@ def test_log_of_an_earlier_time_than_the_store_is_refused(make_cluster, kind, ne
     node.client.put(b"k", b"1")
     assert node.stop() == 0
     shutil.copytree(node.data_dir / "log", node.directory / "old-log")
-    node.start().wait_ready()
+    node.start()
     for index in range(50):
         node.client.put(b"k%d" % index, b"2")
     node.client.hash_kv()  # This waits for the store.
     assert node.stop() == 0
     if new_term:
-        node.start().wait_ready()
+        node.start()
         node.client.put(b"k", b"3")
         assert node.stop() == 0
     shutil.rmtree(node.data_dir / "log")
     shutil.copytree(node.directory / "old-log", node.data_dir / "log")
-    node.start()
+    node.launch()
     assert node.wait_exit() == 1
     assert re.search(r"node_failed reason=.*the log is older than the store", node.log())

@@ -14,7 +14,7 @@ REFUSAL = "all voters are encrypted"
 def restart(node):
     assert node.stop() == 0
     node.close_client()
-    node.start().wait_ready()
+    node.start()
 
 
 def test_a_replacement_joins_only_with_encryption(make_cluster):
@@ -23,7 +23,7 @@ def test_a_replacement_joins_only_with_encryption(make_cluster):
     lose_disk(c)
     set_mode(c, "off")
 
-    wait_for_log(c.start(), REFUSAL)
+    wait_for_log(c.launch(), REFUSAL)
 
     c.stop()
     assert find_secrets(read_files(c.data_dir)) == set()
@@ -40,12 +40,12 @@ def test_an_added_member_joins_only_with_encryption(make_cluster, learner, mode)
     added = add_member(cluster, "x", learner=learner)
     set_mode(added, mode)
 
-    assert added.start().wait_exit() != 0
+    assert added.launch().wait_exit() != 0
 
     assert REFUSAL in added.log()
     assert find_secrets(read_files(added.data_dir)) == set()
     set_mode(added, "encrypt")
-    wait_for_log(added.start(), "ready to serve")
+    wait_for_log(added.launch(), "ready to serve")
 
 
 @pytest.mark.parametrize("line", ["allow_clear_members = true", 'mode = "decrypt"'])
@@ -57,6 +57,6 @@ def test_one_voter_that_allows_or_stores_clear_text_lets_a_clear_member_join(mak
     lose_disk(replaced)
     set_mode(replaced, "off")
 
-    replaced.start()
+    replaced.launch()
 
     wait_for_voters(*cluster)

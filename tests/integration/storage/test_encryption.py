@@ -162,7 +162,7 @@ def test_the_index_checkpoint_is_encrypted(make_cluster, storage):
     before = node.client.hash_kv().hash
     assert node.stop() == 0
     assert find_secrets(read_files(node.data_dir)) == set()
-    node.start().wait_ready()
+    node.start()
     assert "index_checkpoint_loaded" in node.log()
     assert (node.client.KV.Range(count).count, node.client.hash_kv().hash) == (401, before)
 
@@ -297,7 +297,7 @@ def test_a_conversion_survives_a_kill_at_each_step(make_node, tmp_path, before, 
             injection = f"inject={calls}:signal=KILL:when={count}"
             node.wrapper = ["strace", "-D", "-o", "/dev/null", "-e", f"trace={calls}", "-e", injection]
             served = node.log().count("ready to serve")
-            node.start()
+            node.launch()
             wait_until(
                 "a kill or a start",
                 lambda n=served: not node.alive() or node.log().count("ready to serve") > n,

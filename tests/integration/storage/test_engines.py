@@ -9,7 +9,7 @@ import pytest
 
 from harness import loadgen, paths
 from harness.client import rpc
-from harness.cluster import DIE_WITH_PARENT, add_member, wait_until
+from harness.cluster import DIE_WITH_PARENT, add_member, promote_member, start_together, wait_until
 from harness.loadgen import Writers, under_way, verify
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -64,7 +64,7 @@ def test_mixed_cluster_keeps_acknowledged_writes_over_kills(make_cluster):
 
         victim.kill()
         under_way(next(node for node in nodes if node is not victim), 20)
-        victim.start().wait_ready()
+        victim.start()
         acknowledged = writers.stop()
 
         everything.update(acknowledged)
@@ -74,10 +74,8 @@ def test_mixed_cluster_keeps_acknowledged_writes_over_kills(make_cluster):
         verify(node.client.prefix(b"mixed/"), everything)
     for node in nodes:  # All at once.
         node.kill()
+    start_together(nodes)
     for node in nodes:
-        node.start()
-    for node in nodes:
-        node.wait_ready()
         verify(node.client.prefix(b"mixed/"), everything)
     cluster.hashes_agree()
 
@@ -99,7 +97,7 @@ def test_engine_is_changed_by_rewriting_the_store_under_load(make_cluster, engin
     assert changed.stop() == 0
     report = change_engine(changed)
     under_way(others[0], 20)
-    changed.start().wait_ready()
+    changed.start()
     under_way(others[0])
     acknowledged = writers.stop()
 
@@ -110,7 +108,7 @@ def test_engine_is_changed_by_rewriting_the_store_under_load(make_cluster, engin
     assert len(changed.client.prefix(b"old/")) == 5000
     # And over a restart, on what it wrote since.
     changed.kill()
-    changed.start().wait_ready()
+    changed.start()
     verify(changed.client.prefix(b"rewritten/"), acknowledged)
     cluster.hashes_agree()
 
@@ -129,10 +127,7 @@ def test_engine_is_changed_by_replacing_the_member_under_load(make_cluster):
     del cluster.nodes[gone.name]
     added = add_member(cluster, "d", via=others[0])
     added.storage = "rocksdb"
-    added.start()
-    promotion = rpc.MemberPromoteRequest(ID=added.member_id)
-    wait_until("the member is promoted", lambda: others[0].client.Cluster.MemberPromote(promotion))
-    added.wait_ready()
+    promote_member(added.start(), others[0])
     under_way(others[0])
     acknowledged = writers.stop()
 
@@ -186,7 +181,7 @@ def test_rewrite_refuses_wrong_places_and_options(node):
     new.mkdir(mode=0o700)
     rewrite(engine, old, other, new)
     node.storage, node.storage_options = other, [f'dir = "{new}"']
-    node.start().wait_ready()
+    node.start()
     assert len(node.client.prefix(b"k/")) == 50
 
 
@@ -195,11 +190,11 @@ def test_node_refuses_the_directory_of_another_engine(node):
     assert node.stop() == 0
     own = node.storage
     node.storage = OTHER[own]
-    node.start()
+    node.launch()
     assert node.wait_exit() != 0
     assert "keywayctl store rewrite" in node.log()
     node.storage = own
-    node.start().wait_ready()
+    node.start()
     assert len(node.client.prefix(b"k/")) == 50
 
 
@@ -233,7 +228,7 @@ def test_killed_rewrite_leaves_nothing_that_looks_whole(node):
     assert json.loads(rewrite(source, store_directory(node), target, new, "-w", "json"))["pairs"] > 5000
     assert not work.exists()
     node.storage, node.storage_options = target, [f'dir = "{new}"']
-    node.start().wait_ready()
+    node.start()
     assert len(node.client.prefix(b"bulk/")) == 5000
 
 

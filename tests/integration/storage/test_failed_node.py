@@ -125,7 +125,7 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, stopwatch
     cluster = make_cluster(1, start=False, storage=storage, log_options=['segment_bytes = "4MiB"'])
     node = cluster.one
     fill, make_room = small_disk(node)
-    node.start().wait_ready()
+    node.start()
     clients = Clients(node)
     wait_until("some writes", lambda: len(clients.acknowledged) > 200)
     fill()
@@ -138,7 +138,7 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, stopwatch
     # As a supervisor would do it: again and again on the disk that is still full.
     for _ in range(3):
         log_size = len(node.log())
-        node.start()
+        node.launch()
         with contextlib.suppress(subprocess.TimeoutExpired):
             node.process.wait(3)
         # It serves until it needs room, and that may be now.
@@ -146,7 +146,7 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, stopwatch
             assert node.process.returncode == 1
             assert "No space left on device" in node.log()[log_size:].splitlines()[-1]
     make_room()
-    node.start().wait_ready()
+    node.start()
     found = {pair.key: pair.mod_revision for pair in node.client.prefix(b"k")}
     lost = {key for key, revision in clients.acknowledged.items() if found.get(key) != revision}
     assert not lost, f"{len(lost)} of {len(clients.acknowledged)} acknowledged puts are lost"
@@ -163,7 +163,7 @@ def test_store_is_whole_after_a_flush_that_failed(make_cluster, kind, stopwatch)
     node.directory.mkdir(parents=True, exist_ok=True)
     fail = node.directory / "fail"
     node.wrapper = ["env", paths.format_preload("lost_writes"), f"KEYWAY_FAIL_FILE={fail}"]
-    node.start().wait_ready()
+    node.start()
     acknowledged = {}
 
     def put(numbers):
@@ -179,7 +179,7 @@ def test_store_is_whole_after_a_flush_that_failed(make_cluster, kind, stopwatch)
     assert "No space left on device" in node.log()
     for begin in (60000, 70000):
         node.close_client()
-        node.start().wait_ready()
+        node.start()
         assert acknowledged.items() <= {pair.key: pair.value for pair in node.client.prefix(b"k")}.items()
         put(range(begin, begin + 500))
         assert node.stop() == 0
@@ -195,7 +195,7 @@ def test_hanging_disk_does_not_keep_a_failed_node(make_cluster, kind, stopwatch)
     cluster = make_cluster(1, start=False)
     node = cluster.one
     stall, fail = node.flush_switches()
-    node.start().wait_ready()
+    node.start()
     clients = Clients(node)
     wait_until("some writes", lambda: len(clients.acknowledged) > 200)
     stall.touch()
@@ -212,7 +212,7 @@ def test_hanging_disk_does_not_keep_a_failed_node(make_cluster, kind, stopwatch)
     clients.end()
     assert "shutdown_timed_out" in last and "cannot be written" in last
     stall.unlink()
-    node.start().wait_ready()
+    node.start()
     found = {pair.key: pair.mod_revision for pair in node.client.prefix(b"k")}
     assert clients.acknowledged.items() <= found.items()
 

@@ -82,7 +82,7 @@ def test_a_damaged_value_is_found_in_the_background_and_never_served(make_cluste
     flip_bit(node, make_value(5))
 
     known = len(node.log())
-    node.start()
+    node.launch()
     wait_until("the scrub", lambda: "state_damaged" in node.log()[known:])
     wait_until("the client port", lambda: node.client.get(make_key(6), serializable=True))
 
@@ -92,7 +92,7 @@ def test_a_damaged_value_is_found_in_the_background_and_never_served(make_cluste
     assert node.client.get(make_key(6), serializable=True).kvs[0].value == make_value(6)
     node.stop()
     known = len(node.log())
-    node.start()
+    node.launch()
     wait_until("the scan", lambda: "the values of revision 2 are damaged" in node.log()[known:])
     assert "index_checkpoint_loaded" not in node.log()[known:]
 

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from harness import loadgen, paths
-from harness.cluster import wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.log_damage import damage_entry, save_store
 
 
@@ -20,8 +20,7 @@ def first_writes(cluster):
     """The first flushes of each log, and in each engine too: a hash has it written first."""
     for number in range(60):
         cluster.one.client.put(b"first/%d" % number, b"v" * 100)
-        for node in cluster:  # Else a slow one flushes many at once.
-            node.wait_ready()
+        wait_settled(cluster)  # Else a slow one flushes many at once.
     for node in cluster:
         node.client.hash_kv(0)
 
@@ -52,7 +51,7 @@ def test_a_damaged_record_is_mended_from_the_others(make_cluster, need_keyway, r
         restore_store()
     size = len(victim.log())
     name, offset = damage_entry(victim, recent)
-    victim.start().wait_ready()
+    victim.start()
     acknowledged = writers.stop()
     verdict = rebuilt(victim, size)
     assert verdict, f"{name} at {offset}: {victim.log()[size:]}"
@@ -81,17 +80,17 @@ def test_members_that_wait_for_a_log_elect_nobody_without_it(make_cluster, need_
     restore_store()
     size = len(victim.log())
     damage_entry(victim, True)
-    victim.start()
-    other.start()
+    victim.launch()
+    other.launch()
     assert wait_until("the log is rebuilt", lambda: rebuilt(victim, size))[1] == "true"
     wait_until("the other member listens", other.client.status)
     # Neither has all that was acknowledged: the one knows, the other must not get its vote.
     for _ in range(3):
         with pytest.raises(Exception, match="(?i)no leader|deadline|unavailable|timed out"):
             other.client.put(b"too-early", b"", timeout=1)
-    leader.start().wait_ready()
+    leader.start()
+    wait_settled(cluster)
     for node in cluster:
-        node.wait_ready()
         loadgen.verify(node.client.prefix(b"wait/"), acknowledged)
     cluster.hashes_agree()
 
@@ -106,11 +105,11 @@ def test_a_single_node_says_what_is_lost(make_cluster, need_keyway, is_stored):
     size = len(node.log())
     name, _ = damage_entry(node, True)
     if is_stored:
-        node.start().wait_ready()
+        node.start()
         assert rebuilt(node, size)
         loadgen.verify(node.client.prefix(b"last/"), acknowledged)
     else:
         restore_store()
-        assert node.start().wait_exit() == 1
+        assert node.launch().wait_exit() == 1
         said = node.log()[size:]
         assert re.search(rf"the log is damaged: {name} at offset \d+.*no other voter has the rest", said), said

@@ -26,7 +26,7 @@ def start_with_transfers(make_cluster, checkpoint_after):
         wait_for_checkpoint(node, 2)
     node.client.hash_kv()  # This waits for the store.
     assert node.stop() == 0
-    node.start().wait_ready()
+    node.start()
     assert ("index_checkpoint_loaded" in node.log()) == (checkpoint_after != 0)
     if checkpoint_after:  # The scrub that follows such a start must not find the damage first.
         wait_until("the scrub", lambda: node.metric("keyway_scrubs_completed_total"))

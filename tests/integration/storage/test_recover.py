@@ -15,7 +15,7 @@ import pytest
 
 from harness import paths
 from harness.client import grpc, rpc
-from harness.cluster import DIE_WITH_PARENT, wait_until
+from harness.cluster import DIE_WITH_PARENT, wait_settled, wait_until
 from harness.ctl import ctl
 from harness.doctor import wait_for_doctor
 from harness.loadgen import Writers, under_way, verify
@@ -23,11 +23,6 @@ from harness.log_damage import damage_entry
 from harness.recovery import RULED_OUT, join, recover
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
-
-
-def list_leader_first(cluster):
-    leader = cluster.leader()
-    return [leader, *(node for node in cluster if node is not leader)]
 
 
 def watch(node, revision):
@@ -58,7 +53,7 @@ def test_two_of_three_members_are_lost_and_the_third_begins_anew(make_cluster, s
     assert told["revision"] >= max(acknowledged.values())
     assert told["next_revision"] > told["revision"] + 10**9
     assert any("acknowledged without it" in note for note in told["notes"])
-    last.start().wait_ready()
+    last.start()
 
     verify(last.client.prefix(b"lost/"), acknowledged)
     assert last.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)).keys == [b"leased"]
@@ -69,7 +64,7 @@ def test_two_of_three_members_are_lost_and_the_third_begins_anew(make_cluster, s
     assert reply.canceled and reply.compact_revision == told["next_revision"] - 1
 
     # An old member that comes back with its old data stays a stranger.
-    others[0].start()
+    others[0].launch()
     wait_until("it is turned away", lambda: "connection_rejected" in last.log())
     with pytest.raises(grpc.RpcError):
         others[0].client.put(b"split", b"brain", timeout=2)
@@ -88,17 +83,17 @@ def test_two_of_three_members_are_lost_and_the_third_begins_anew(make_cluster, s
 def test_a_member_with_an_older_log_is_not_the_one_to_recover(make_cluster):
     """Of two members: it said that recovering it goes on with what it has, and that was 19 of 20 acknowledged keys."""
     cluster = make_cluster(2)
-    other, old = list_leader_first(cluster)
+    other, old = cluster.leader_first()
     old.stop()
     shutil.copytree(old.data_dir / "log", old.directory / "old-log")
-    old.start().wait_ready()
+    old.start()
     for number in range(20):
         other.client.put(b"k%d" % number, b"1")
     old.stop()
     shutil.rmtree(old.data_dir / "log")
     shutil.copytree(old.directory / "old-log", old.data_dir / "log")
 
-    old.start()
+    old.launch()
 
     assert old.wait_exit() != 0
     assert "run `keywayctl member recover` on one of them, never on this one" in old.log()
@@ -111,16 +106,14 @@ def test_a_member_is_not_recovered_beside_a_majority_that_serves(make_cluster):
     cluster = make_cluster(3)
     lonely = cluster.followers()[0]
     others = [node for node in cluster if node is not lonely]
-    lonely.wait_published()
     lonely.kill()
-    for node in others:
-        node.wait_ready()
+    wait_settled(others)
 
     refusal = ctl("member", "recover", "--data-dir", lonely.data_dir, "--yes", "--command-timeout=60s", code=1)
 
     assert f"{others[0].client_url} serves clients" in refusal and "replace it instead" in refusal
     recover(lonely, "--force")
-    lonely.start().wait_ready()
+    lonely.start()
     first_line = wait_for_doctor(cluster, "cluster is split: ").splitlines()[0]
     assert first_line.startswith("cluster is split: ") and f": {lonely.client_url}" in first_line
 
@@ -129,9 +122,8 @@ def test_a_member_is_not_recovered_beside_a_majority_that_serves(make_cluster):
 def test_a_member_that_runs_but_asks_for_a_certificate_is_not_taken_for_gone(make_cluster):
     cluster = make_cluster(3, tls="1")
     lonely = cluster.followers()[0]
-    lonely.wait_published()
     lonely.kill()
-    cluster.leader().wait_ready()
+    cluster.leader().wait_settled()
     command = ("member", "recover", "--data-dir", lonely.data_dir, "--yes", "--command-timeout=60s")
 
     assert "a member runs at https://" in ctl(*command, code=1)
@@ -145,7 +137,7 @@ def test_of_several_members_the_latest_entry_counts_and_not_the_revision(make_cl
     """A leader that was cut off had the highest revision, of writes that nobody was told of; with it, all
     that the others had acknowledged since was thrown away."""
     cluster = make_cluster(3, election_ms=5000, encryption="0")  # The leader takes writes until its next quorum check.
-    leader, *others = list_leader_first(cluster)
+    leader, *others = cluster.leader_first()
     for node in others:
         node.kill()
     with ThreadPoolExecutor(50) as clients:  # Nobody looks at their errors: each has one.
@@ -156,8 +148,8 @@ def test_of_several_members_the_latest_entry_counts_and_not_the_revision(make_cl
         leader.kill()
     cluster.options["election_ms"] = 1000
     for node in others:
-        node.start()
-    others[0].wait_ready()
+        node.launch()
+    others[0].wait_settled()
     others[0].client.put(b"acknowledged", b"1")
     for node in others:
         node.kill()
@@ -201,10 +193,10 @@ def test_a_recovery_may_be_killed_at_any_time(make_cluster):
         process.wait()
     recover(last)
     recover(last)
-    last.start().wait_ready()
+    last.start()
     verify(last.client.prefix(b"killed/"), acknowledged)
     last.kill()
-    last.start().wait_ready()
+    last.start()
     verify(last.client.prefix(b"killed/"), acknowledged)
 
 
@@ -216,7 +208,7 @@ def test_a_single_node_changes_its_url_and_goes_on(make_cluster):
     told = recover(node, "--peer-urls", "http://127.0.0.1:7")
     assert (told["revision"], told["next_revision"]) == (revision, revision + 1)
     assert told["peer_urls"] == ["http://127.0.0.1:7"] and told["notes"] == []
-    node.start().wait_ready()
+    node.start()
     assert node.client.put(b"k", b"2").header.revision == revision + 1
     assert watch(node, revision + 1).events[0].kv.value == b"2"
     members = node.client.Cluster.MemberList(rpc.MemberListRequest()).members
@@ -232,7 +224,7 @@ def test_a_store_in_another_place_is_found_by_the_configuration(make_cluster):
     node.kill()
     assert "--config FILE" in ctl("member", "recover", "--data-dir", node.data_dir, code=1)
     assert "holds revision 2: 1 keys" in ctl("member", "recover", "--config", node.config_path, "--yes")
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"k").kvs[0].value == b"1"
 
 
@@ -253,13 +245,13 @@ def test_a_removed_member_can_be_recovered_if_its_url_is_named(make_cluster):
     removed.client.put(b"k", b"1")
     ctl("member", "remove", f"{cluster.member_id(removed):x}", node=other)
     assert removed.wait_exit() == RULED_OUT
-    removed.start()  # Nor does another start change it.
+    removed.launch()  # Nor does another start change it.
     assert removed.wait_exit() == RULED_OUT
     other.client.put(b"later", b"1")
     assert "name one" in ctl("member", "recover", "--data-dir", removed.data_dir, code=1)
     told = recover(removed, "--peer-urls", removed.peer_url, "--force")
     assert any("was removed" in note for note in told["notes"])
-    removed.start().wait_ready()
+    removed.start()
     assert removed.client.get(b"k").kvs and not removed.client.get(b"later").kvs
 
 
@@ -267,17 +259,17 @@ def test_a_removed_member_can_be_recovered_if_its_url_is_named(make_cluster):
 def test_of_two_members_the_one_that_was_set_back_is_not_recovered(make_cluster):
     """It recommended that itself, and what had been acknowledged since was lost."""
     cluster = make_cluster(2)
-    other, old = list_leader_first(cluster)
+    other, old = cluster.leader_first()
     copy = old.data_dir.with_name("copy")
     old.stop()
     shutil.copytree(old.data_dir, copy)
-    old.start().wait_ready()
+    old.start()
     for number in range(50):
         other.client.put(b"k%d" % number, b"1")
     old.kill()
     shutil.rmtree(old.data_dir)
     copy.rename(old.data_dir)
-    old.start()
+    old.launch()
     assert old.wait_exit() == RULED_OUT
     assert "run `keywayctl member recover` on one of them, never on this one" in old.log()
     refusal = ctl("member", "recover", "--data-dir", old.data_dir, "--yes", code=1)
@@ -285,7 +277,7 @@ def test_of_two_members_the_one_that_was_set_back_is_not_recovered(make_cluster)
 
     other.kill()
     recover(other)
-    other.start().wait_ready()
+    other.start()
     assert len(other.client.prefix(b"k")) == 50
     join(cluster, old, other)
     assert len(old.client.prefix(b"k")) == 50
@@ -296,11 +288,11 @@ def test_a_lost_store_comes_back_from_a_whole_log(make_cluster):
     node.client.put(b"k", b"1")
     node.kill()
     shutil.rmtree(node.data_dir / "storage")
-    node.start()
+    node.launch()
     assert node.wait_exit() == 1
     assert "the store was lost" in node.log()
     recover(node)
-    node.start().wait_ready()
+    node.start()
     assert node.client.get(b"k").kvs[0].value == b"1"
 
 
@@ -351,11 +343,11 @@ def test_what_root_does_to_a_stopped_node_keeps_it_startable(make_cluster):
 
     def all_is_its_own():
         assert {path.stat().st_uid for path in node.data_dir.rglob("*")} == {user}
-        node.start().wait_ready()
+        node.start()
         assert node.client.get(b"k").kvs[0].value == b"1"
         node.kill()
 
-    node.start().wait_ready()
+    node.start()
     node.client.put(b"k", b"1")
     node.kill()
     recover(node, "--dry-run")
@@ -388,7 +380,7 @@ def test_a_damaged_log_costs_what_was_damaged_only(make_cluster):
     store, earlier = node.data_dir / "storage", node.directory / "earlier"
     node.stop()
     shutil.copytree(store, earlier)
-    node.start().wait_ready()
+    node.start()
     keys = [b"log/%02d" % number for number in range(20)]
     for key in keys:
         node.client.put(key, b"1")
@@ -397,10 +389,10 @@ def test_a_damaged_log_costs_what_was_damaged_only(make_cluster):
     earlier.rename(store)
     damage_entry(node, recent=True)
 
-    assert node.start().wait_exit() != 0
+    assert node.launch().wait_exit() != 0
     assert "keywayctl member recover" in node.log()
     told = recover(node)
     assert any("log is damaged" in note for note in told["notes"])
-    node.start().wait_ready()
+    node.start()
     assert [pair.key for pair in node.client.prefix(b"log/")] == keys[:-3]
     assert re.search(r"cluster_begun_alone", node.log())

@@ -83,7 +83,7 @@ def test_a_restore_names_the_data_from_before_an_empty_start(node, folder):
         revision = wait_until_saved(node)
     node.stop()
     shutil.rmtree(node.data_dir)
-    node.start().wait_ready()
+    node.start()
     wait_until_saved(node)
 
     restore = ("snapshot", "restore", folder, "--dry-run", "--config", node.config_path, "-w", "json")

@@ -125,7 +125,7 @@ def test_recover_and_export_keep_all_of_format_1(storage, label, make_cluster, t
     restored = make_cluster(1, start=False).one
     restored.directory.mkdir()
     read_both_outputs("snapshot", "restore", tmp_path / "full.db", "--config", restored.command()[-1])
-    restored.start().wait_ready()
+    restored.start()
     assert_holds(restored, read_record(name))
 
 
@@ -140,7 +140,7 @@ def test_stored_backups_restore_with_the_recorded_hash(name, make_cluster, tmp_p
         "snapshot", "restore", tmp_path / "full.db", tmp_path / "next.inc", "--config", node.command()[-1]
     )
 
-    node.start().wait_ready()
+    node.start()
     assert_holds(node, record)
     assert node.client.hash_kv(record["revision"]).hash == record["hash_kv"]
     if "history" in record:
@@ -171,7 +171,7 @@ def test_a_newer_format_is_refused_by_name_and_left_untouched(raise_format, labe
         before = read_files(node.data_dir)
         offline = ("--data-dir", node.data_dir, "--accept-data-loss")
 
-        assert node.start().wait_exit() != 0
+        assert node.launch().wait_exit() != 0
         refusals = [
             node.log().splitlines()[-1],
             read_both_outputs("member", "recover", *offline, "--yes", "--force", code=1),
@@ -240,5 +240,5 @@ def test_losing_most_of_the_data_needs_its_own_flag(make_cluster, tmp_path):
     assert store.read_bytes() == before and not list(tmp_path.iterdir())
     for command in (export, recover):
         assert counts in read_both_outputs(*command, "--accept-data-loss")
-    node.start().wait_ready()
+    node.start()
     assert [pair.key for pair in node.client.prefix(b"k")] == [b"k7", b"k8", b"k9"]

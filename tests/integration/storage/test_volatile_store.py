@@ -40,7 +40,7 @@ def test_a_volatile_store_in_memory_is_no_finding(make_cluster):
     with tempfile.TemporaryDirectory(dir="/dev/shm") as memory:
         node = make_cluster(1, start=False, encryption="0", storage_options=[f'dir = "{memory}/storage"']).one
         node.wrapper = ["env", "--unset=KEYWAY_TEMPORARY_DATA"]
-        node.start().wait_ready()
+        node.start()
         assert "data_not_durable" not in node.log()
         node.kill()
 
@@ -58,7 +58,7 @@ def test_a_single_node_on_a_volatile_store_has_all_its_data_after_a_kill(make_cl
     for begin in (0, 1000):
         put(node, begin, 1000)
         node.kill()
-        node.start().wait_ready()
+        node.start()
         assert is_whole(node, begin + 1000)
 
 
@@ -68,20 +68,20 @@ def test_a_member_on_a_volatile_store_has_all_data_after_a_kill(make_cluster):
     put(first, 0, 500)
     last.kill()
     put(first, 500, 100)
-    last.start().wait_ready()
+    last.start()
     wait_until("it has what was written meanwhile", lambda: is_whole(last, 600))
 
     # The others give up their logs while it is away: what it lacks comes with a snapshot, also after the next restart.
     last.kill()
     put(first, 600, 1500)
     outrun(first, second)
-    last.start().wait_ready()
+    last.start()
     wait_until("it has the snapshot", lambda: is_whole(last, 2100))
     wait_until("its log begins there", lambda: last.metric("keyway_log_first_index") > 1)
     earlier = last.log().count("store_is_empty")  # Its first restart may have brought a snapshot too.
     for restarts in (1, 2):
         last.kill()
-        last.start().wait_ready()
+        last.start()
         wait_until("it has another snapshot", lambda: is_whole(last, 2100))
         assert last.log().count("store_is_empty") == earlier + restarts
     cluster.hashes_agree()
@@ -93,7 +93,7 @@ def test_a_single_node_grows_by_a_member_on_a_volatile_store(make_cluster):
     put(cluster.one, 0, 200)
     outrun(cluster.one)
 
-    added = add_member(cluster, "forgetful", learner=False).start()
+    added = add_member(cluster, "forgetful", learner=False).launch()
     assert "keeps-nothing" in added.config() and "keeps-nothing" not in cluster.one.config()
 
     wait_until("it has the snapshot", lambda: is_whole(added, 200))

@@ -30,7 +30,7 @@ def main() -> None:
         for value, count in ((b"abandoned", 3), (b"production", 1)):
             shutil.rmtree(node.data_dir)
             shutil.copytree(image, node.data_dir)
-            node.start().wait_ready()
+            node.start()
             for _ in range(count):
                 node.client.put(b"key", value)
             wait_until_saved(node)

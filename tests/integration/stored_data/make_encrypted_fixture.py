@@ -35,7 +35,7 @@ def main() -> None:
         node.client.KV.Compact(rpc.CompactionRequest(revision=compact_revision, physical=True))
         subprocess.run([*save, str(directory / "full.db")], check=True)
         node.stop()
-        node.start().wait_ready()  # The records of a second start have another salt.
+        node.start()  # The records of a second start have another salt.
         revision = node.client.put(b"secret-key/last", b"").header.revision
         subprocess.run([*save, str(directory / "next.inc"), f"--base={directory}/full.db"], check=True)
         record = {"revision": revision, "compact_revision": compact_revision}

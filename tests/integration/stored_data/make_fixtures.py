@@ -184,13 +184,13 @@ def fork_history(node: Any, keywayctl: pathlib.Path) -> None:
     read_history(node)
     node.stop()
     subprocess.run([keywayctl, "member", "recover", "--data-dir", node.data_dir, "--yes"], check=True)
-    node.start().wait_ready()
+    node.start()
     backup = node.cluster.directory / "parent.db"
     subprocess.run([keywayctl, f"--endpoints={node.endpoint}", "snapshot", "save", backup], check=True)
     node.stop()
     shutil.rmtree(node.data_dir)
     subprocess.run([keywayctl, "snapshot", "restore", backup, "--config", node.config_path], check=True)
-    node.start().wait_ready()
+    node.start()
 
 
 def make_backups(

@@ -33,7 +33,6 @@ def start(make_cluster: Start) -> Start:
     def start_cluster(size: int, **options: Any) -> Any:
         cluster = make_cluster(size, **{"of": "keyway", "tls": "0", "encryption": "0", **options})
         for node in cluster:
-            node.wait_published()
             wait_until("the member is ready", lambda node=node: "ready to serve" in node.log())
         return cluster
 
@@ -84,7 +83,7 @@ def test_an_incident_can_be_read_afterwards_without_a_quorum(start: Start) -> No
     victim.kill()
     elected = rf"election, member ({witness.name}|{other.name}) became the leader"
     wait_for_output(witness, elected, ROOT, "events")
-    victim.start()
+    victim.launch()
     crashed = f"{victim.name}, restart, started .* without a clean shutdown, and was last alive at 2"
     assert "election" not in wait_for_output(witness, crashed, ROOT, "events", "--kind=restart,setting")
     wait_for_output(witness, "/flood/x/", ROOT, "top", "--since=1h")
@@ -172,7 +171,7 @@ def test_the_file_follows_damage_encryption_an_emptied_directory_and_the_switch(
         assert node.stop() == 0
         change()
         node.close_client()
-        node.start().wait_ready()
+        node.start()
 
     for arguments, text in (
         (["events", "--since=soon"], '--since: "soon" is not a valid time'),
@@ -233,7 +232,7 @@ def test_a_full_or_hung_disk_under_the_file_harms_nothing(make_cluster: Start) -
 
     with contextlib.closing(disk.Disk(node, mib=8)) as small:
         node.data_dir.mkdir(mode=0o700)
-        node.start().wait_ready()
+        node.start()
         file = node.data_dir / "flight-record"
         wait_until("the file", file.exists)
         with small.frozen():
@@ -260,7 +259,7 @@ def test_a_member_of_release_0_4_is_named_and_ignores_the_file(start: Start, nee
         assert a.stop() == 0
         a.program = program
         a.close_client()
-        a.start().wait_ready()
+        a.start()
         wait_for_output(a, r"Delayed now: 0.\n\Z", "top", code=0)
     events = wait_for_output(
         a, f"(?s) stopped.* started .*{b.name} are missing: it runs an older", "events", code=0

@@ -125,7 +125,7 @@ def test_settings_list_is_never_empty_because_reports_are_late():
 
 def test_a_cluster_that_never_had_a_quorum_is_not_healthy(make_cluster):
     node = next(iter(make_cluster(3, start=False, tls="0")))
-    node.start()
+    node.launch()
     wait_until("the client port", lambda: "api_listening" in node.log())
 
     error = ctl("endpoint", "health", "--cluster", "--command-timeout=60s", node=node, code=1)

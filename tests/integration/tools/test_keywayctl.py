@@ -20,7 +20,7 @@ import pytest
 
 from harness import paths, peers
 from harness.client import grpc, kv, rpc
-from harness.cluster import DIE_WITH_PARENT, wait_until
+from harness.cluster import DIE_WITH_PARENT, wait_settled, wait_until
 from harness.ctl import TIMEOUT_S, run_keywayctl
 from harness.doctor import wait_for_doctor
 from harness.migration import FailingProxy
@@ -553,8 +553,7 @@ def test_usage_adds_up_prefixes(node):
 def test_an_error_for_want_of_a_majority_says_who_does_not_answer(make_cluster, stopwatch, asked, said):
     """It was etcd's bare text, of a cluster with several suspects; or that the one asked had not answered."""
     cluster = make_cluster(3)
-    for node in cluster:
-        node.wait_published()
+    wait_settled(cluster)
     one = cluster.leader()
     frozen, dead = cluster.followers()
     if asked == "follower":

@@ -57,7 +57,7 @@ def test_long_running_commands_resume_without_a_gap_or_a_duplicate(make_cluster,
         command.process.send_signal(signal.SIGSTOP)
     getattr(node, how)()
     renewals = len(keeper.read_lines())
-    node.start().wait_ready()
+    node.start()
     for key, value in ((b"vote/a", b"second"), (b"vote/b", b"third"), (b"vote/c", b"fourth")):
         node.client.put(key, value)
     for key in (b"vote/a", b"vote/b"):
@@ -157,7 +157,7 @@ def test_mirror_does_not_repeat_a_write_whose_response_was_lost(make_cluster, st
 def test_commands_pass_over_a_learner(make_cluster, start):
     cluster = make_cluster(1, tls="0")
     voter = cluster.one
-    learner = add_member(cluster, "learner").start()
+    learner = add_member(cluster, "learner").launch()
     wait_until("the learner is ready", lambda: "ready to serve" in learner.log())
     assert "not supported for learner" in run_ctl([learner], "put", "k", "v", code=None).stderr
     commands = [
@@ -183,7 +183,7 @@ def joining(make_cluster):
     member = cluster.one
     node = cluster.new_node("joining")
     node.state = "existing"
-    node.start()
+    node.launch()
     wait_until("the node responds", lambda: node.client.status())
     return node, member
 

@@ -103,7 +103,6 @@ def test_values_and_positions_of_flags_are_those_of_etcdctl(node):
         assert ctl(node, f"--{flag}=0", "get", "k") == "k\nv\n"
     assert ctl(node, "--limit", "0x1", "--print-value-only=T", "get", "k") == "v\n"
     environment = {"ETCDCTL_CLUSTER": "true", "ETCDCTL_VERSION": "v3.7.5"}
-    node.wait_published()
     assert ctl(node, "endpoint", "status", environment=environment).startswith(node.client_url)
 
 
@@ -233,7 +232,7 @@ def test_migrate_uses_separate_credentials_and_reports_a_refusal(make_cluster, l
     command = [*DIE_WITH_PARENT, paths.KEYWAYCTL, *migrate, new_files[0], *from_files]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as waiting:
         assert waiting.stdout.readline().startswith("Copied.")
-        new.start()
+        new.launch()
         error = waiting.communicate(timeout=60)[1]
     assert waiting.returncode == 2
     assert "cannot use the new cluster" in error and "requires a client certificate" in error
@@ -319,7 +318,7 @@ def test_server_certificate_is_judged_as_etcdctl_judges_it(make_cluster, tmp_pat
     issuer = issue(root, "/CN=issuer", "basicConstraints=CA:TRUE")
     own = issue(issuer, "/CN=server", "subjectAltName=IP:127.0.0.1", f"extendedKeyUsage={usage}")
     auth = {"cert_file": own.cert, "key_file": own.key, "client_certificate": "optional"}
-    node = configure(make_cluster(1, start=False, tls="0").one, alone(), "https", auth=auth).start()
+    node = configure(make_cluster(1, start=False, tls="0").one, alone(), "https", auth=auth).launch()
     wait_until("the node is ready", lambda: "ready to serve client requests" in node.log())
     # The bundle has the intermediate CA without its root.
     output = ctl(node, "--cacert", issuer.cert, "put", "k", "v", code=code)
@@ -337,13 +336,13 @@ def test_keywayd_joins_with_the_output_of_member_add(make_cluster, has_token):
     if has_token:
         config = config.replace("[cluster]\n", f'[cluster]\ntoken = "{cluster.token}"\n')
     new.config = lambda: config + f'[[api]]\nplugin = "api-etcd"\nlisten = ["{new.client_url}"]\n'
-    new.start()
+    new.launch()
     wait_until("the new member is ready", lambda: "ready to serve client requests" in new.log())
     assert ctl(new, "get", "k", "--serializable") == "k\nv\n"
     assert (new.data_dir / "cluster-token").exists() != has_token
 
     new.stop()
     ctl(first, "put", "k", "w")
-    new.start()
+    new.launch()
     wait_until("the member follows after a restart", lambda: new.log().count("ready to serve client") == 2)
     wait_until("it has the write", lambda: ctl(new, "get", "k", "--serializable") == "k\nw\n")

@@ -385,7 +385,7 @@ def bad_members_are_told(day, authority):
         sizes = {node.name: len(node.log()) for node in others}
         pki.replace_file(member.tls_dir / "peer.pem", own.cert.read_text())
         pki.replace_file(member.tls_dir / "peer-key.pem", own.key.read_text())
-        member.start()
+        member.launch()
         for node in others:
             wait_until(
                 f"{node.name} refuses the member: {reason}",
@@ -395,7 +395,7 @@ def bad_members_are_told(day, authority):
     member.kill()
     for name, text in good.items():
         pki.replace_file(member.tls_dir / name, text)
-    member.start().wait_ready()
+    member.start()
 
 
 def test_half_open_handshakes_do_not_slow_others_down(cluster):

@@ -57,17 +57,17 @@ target_link_libraries(mutants_defects_test PRIVATE keyway_mutants keyway_sim key
 set_target_properties(keyway_mutants keyway-sim-mutants mutants_defects_test PROPERTIES EXCLUDE_FROM_ALL ON)
 add_dependencies(release-tests keyway-sim-mutants mutants_defects_test)
 keyway_compile_quickly(mutants_defects_test)
-add_test(NAME mutants_defects CONFIGURATIONS Slow COMMAND mutants_defects_test)
+keyway_add_test(NAME mutants_defects CONFIGURATIONS Slow COMMAND mutants_defects_test)
 set_tests_properties(mutants_defects PROPERTIES LABELS "sim;release" TIMEOUT 1200)
 set_target_properties(keyway-sim-mutants mutants_defects_test
   PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 
-add_test(NAME mutants_table COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/table_test.py)
-add_test(NAME mutants_patches COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/apply_patches_test.py)
-add_test(NAME mutants_quick CONFIGURATIONS Slow
+keyway_add_test(NAME mutants_table COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/table_test.py)
+keyway_add_test(NAME mutants_patches COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/apply_patches_test.py)
+keyway_add_test(NAME mutants_quick CONFIGURATIONS Slow
   COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py --quick --binary $<TARGET_FILE:keyway-sim-mutants>)
 # While no mutant is active, the patched copy must behave like the product.
-add_test(NAME mutants_off_equals_product CONFIGURATIONS Slow COMMAND bash -c
+keyway_add_test(NAME mutants_off_equals_product CONFIGURATIONS Slow COMMAND bash -c
   "run() { \"$1\" --seeds 1..20 --verbose | grep -o '^seed.* hash [0-9a-f]*'; }; a=$(run \"$1\"); b=$(run \"$2\"); test -n \"$a\" -a \"$a\" = \"$b\""
   bash $<TARGET_FILE:keyway-sim> $<TARGET_FILE:keyway-sim-mutants>)
 set_tests_properties(mutants_quick mutants_off_equals_product PROPERTIES LABELS "sim;release" TIMEOUT 600)

@@ -25,12 +25,12 @@ endif()
 
 find_package(Python3 COMPONENTS Interpreter)
 if(Python3_FOUND AND NOT KEYWAY_INSTRUMENTED)
-  add_test(NAME mutants_plugins CONFIGURATIONS Slow COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py
+  keyway_add_test(NAME mutants_plugins CONFIGURATIONS Slow COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py
     $<TARGET_FILE:keyway-plugin-test> ${KEYWAY_PLUGIN_DIR} ${CMAKE_BINARY_DIR}/tests/mutants)
   set_tests_properties(mutants_plugins PROPERTIES LABELS release PROCESSORS 2 TIMEOUT 900 ENVIRONMENT ${KEYWAY_TEST_ON_DISK})
   # CI runs one mutant for each way in which the validator simulates a fault.
   if(LEVELDB_LIBRARY)
-    add_test(NAME mutants_leveldb CONFIGURATIONS Slow COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py
+    keyway_add_test(NAME mutants_leveldb CONFIGURATIONS Slow COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py
       $<TARGET_FILE:keyway-plugin-test> ${KEYWAY_PLUGIN_DIR} ${CMAKE_BINARY_DIR}/tests/mutants
       splits-at-100000-ops syncs-no-manifest verifies-no-checksums takes-a-read-error retries-a-failed-sync
       skips-syncs-beside ignores-a-short-write counts-deleted-data)

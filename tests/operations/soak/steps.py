@@ -42,7 +42,7 @@ def interrupt_majority(deployment: SoakDeployment, random: Random) -> None:
 def lose_disk(deployment: SoakDeployment, _random: Random) -> None:
     """One member keeps its disk, so that files which restarts leave behind add up there."""
     deployment.others[-1].lose_disk()
-    deployment.others[-1].start()
+    deployment.others[-1].launch()
 
 
 def send_snapshot(deployment: SoakDeployment, random: Random) -> None:
@@ -53,7 +53,7 @@ def send_snapshot(deployment: SoakDeployment, random: Random) -> None:
     for _ in range(2 * OPTIONS["snapshot_entries"]):
         deployment.wait("a write succeeds", lambda: deployment.model.write(steady))
     deployment.wait("the log is cut", lambda: steady.metric("keyway_log_first_index") > index + 1, interval=2)
-    node.start()
+    node.launch()
 
 
 def reconfigure(deployment: SoakDeployment, random: Random) -> None:
@@ -73,7 +73,7 @@ def check_restore(deployment: SoakDeployment, backup: Path, saved: Write) -> Non
     spare = deployment.spare
     result = backups.restore(spare, [backup])
     require(result.returncode == 0, f"{backup} cannot be restored: {result.stderr}")
-    head = checks.check_pairs(deployment.model, checks.read_all(deployment, spare.start()), backup)
+    head = checks.check_pairs(deployment.model, checks.read_all(deployment, spare.launch()), backup)
     deployment.model.check_contains(head, saved, backup)
     checks.check_history(deployment, spare, head, backup)
     spare.lose_disk()

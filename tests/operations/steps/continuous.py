@@ -107,7 +107,7 @@ def kill_leader(deployment):
     leader.kill()
     if len(deployment.members) >= 3:
         deployment.wait_for_writes(2)
-    deployment.wait_serving(leader.start())
+    deployment.wait_settled(leader.launch())
 
 
 def check_restore(deployment, store, history, moment):
@@ -115,7 +115,7 @@ def check_restore(deployment, store, history, moment):
     spare.lose_disk()
     result = backups.restore(spare, [store.url], f"--time=@{moment.time:.6f}")
     require(result.returncode == 0, f"{source} failed: {result.stderr}")
-    reply = checks.read_all(deployment, spare.start())
+    reply = checks.read_all(deployment, spare.launch())
     head, revision = checks.check_pairs(deployment.model, reply, source), reply.header.revision
     oldest = history.find_oldest_revision(moment)
     require(

@@ -37,7 +37,7 @@ def run_with_interruption(deployment, command, victims, random):
         deployment.let_run(random.random() * 0.5)
     if victim := random.choice([None, *victims]):
         victim.kill()
-        victim.start()
+        victim.launch()
     deployment.wait(f"site {command[1]} succeeds", lambda: run_ctl(*command).returncode == 0)
 
 
@@ -76,7 +76,7 @@ def begin_catch_up(deployment, east, west, random):
         node.peer_listen_port = free_port()
         proxies.append(CuttingProxy(node, cut_after=random.randrange(4_000, 20_000), cuts=math.inf))
         proxies[-1].hangs = True
-        node.start()
+        node.launch()
     try:
         deployment.wait("a transfer hangs", lambda: any(proxy.cut_count for proxy in proxies), interval=0.01)
         deployment.let_run(random.random())
@@ -103,7 +103,7 @@ def lose_primary_site(deployment, east, west, is_catching_up, random):
     deployment.model.announce_loss(kept)
     deployment.avoided, deployment.last_saved = set(east), None
     for node in west:
-        node.start()
+        node.launch()
     return last
 
 
@@ -117,7 +117,7 @@ def return_old_site(deployment, east, west, random):
         deployment.update_member_lists()
     deployment.let_run(seconds)
     for node in east:
-        node.start()
+        node.launch()
     for node in east:
         deployment.wait(f"{node.name} is fenced", lambda n=node: n.has_logged("site_fenced"))
         require(not node.is_serving(), f"{node.name} serves although it is fenced")

@@ -23,7 +23,7 @@ def interrupt(deployment, nodes, random, is_only_fault=False):
     if is_only_fault and seconds >= 3 and len(nodes) < len(deployment.members):
         check_doctor(deployment, down=nodes)
     for node in nodes:
-        node.resume() if how == "pause" else node.start()
+        node.resume() if how == "pause" else node.launch()
 
 
 @operation()
@@ -41,7 +41,7 @@ def lose_minority_disks(deployment, random):
     for node in nodes:
         node.lose_disk()
     for node in nodes:
-        node.start()
+        node.launch()
 
 
 @operation(weight=1.5, when=lambda deployment: deployment.has_checkpoints and deployment.storage == "lmdb")
@@ -50,7 +50,7 @@ def damage_index_checkpoint(deployment, random):
     node = random.choice(deployment.members)
     node.stop()
     deployment.note(lmdb_damage.damage_table(node, lmdb_damage.INDEX_TABLE, random) or "no checkpoint yet")
-    deployment.wait_serving(node.start())
+    deployment.wait_settled(node.launch())
     deployment.wait_for_writes(40)  # These writes make the member update its checkpoint.
 
 
@@ -82,7 +82,7 @@ def check_salvage(deployment, node, head):
         return
     # The model cannot describe a salvaged store, so that store gets no writes and no scheduled backups.
     node.schedule_directory = None
-    reply = checks.read_all(deployment, node.start())
+    reply = checks.read_all(deployment, node.launch())
     node.schedule_directory = deployment.schedule_directory
     pairs, events = head.replay()
     written = {(event.kv.key, event.kv.mod_revision, event.kv.value) for event in events}
@@ -104,7 +104,7 @@ def damage_records(deployment, random):
     head = checks.check_state(deployment, node)
     node.stop()
     deployment.note(lmdb_damage.damage_table(node, lmdb_damage.RECORDS_TABLE, random))
-    probe_damaged_member(deployment, node.start(may_exit=True), head, random)
+    probe_damaged_member(deployment, node.launch(may_exit=True), head, random)
     if is_salvaged:
         check_salvage(deployment, node, head)
     node.lose_disk()
@@ -113,4 +113,4 @@ def damage_records(deployment, random):
         restore_members(deployment, backup, random)
     else:
         deployment.update_member_lists([node])
-        node.start()
+        node.launch()

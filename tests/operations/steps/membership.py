@@ -31,7 +31,7 @@ def grow(deployment, random):
     deployment.note(f"to {count + 2} members, with stale lists: {is_stale}")
     deployment.update_member_lists(added if is_stale else None)
     for node in added:
-        node.start()
+        node.launch()
 
 
 @operation(weight=0.7, when=lambda deployment: len(deployment.members) > 1)
@@ -87,7 +87,7 @@ def lose_listed_disks(deployment, random):
         node.pause()
     started = time.monotonic()
     for node in emptied:
-        node.start()
+        node.launch()
     bootstrapped = observe_bootstrap(deployment, emptied, unreachable_s)
     for node in survivors:
         node.resume()
@@ -108,4 +108,4 @@ def lose_listed_disks(deployment, random):
         node.stop()
         if node.has_logged("cluster_bootstrapped"):
             node.lose_disk()
-        node.start()
+        node.launch()

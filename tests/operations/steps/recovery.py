@@ -31,16 +31,16 @@ def recover_from_survivor(deployment, survivor, kept, random):
         survivor.cluster_options = FORCE
     else:
         require_ctl("member", "recover", "--config", survivor.write_config(), "--yes")
-    deployment.wait_for_voters([survivor.start()])
+    deployment.wait_for_voters([survivor.launch()])
     if is_forced:
         survivor.cluster_options = []
         survivor.stop()
-        survivor.start()
+        survivor.launch()
     deployment.wait_for_writes(5)
     if others and keeps_old_data:
         deployment.let_run(random.choice(ABSENCES_S))
     for count, node in enumerate(others, 1):
-        node.start()
+        node.launch()
         deployment.wait_for_voters([survivor, *others[:count]])
 
 
@@ -59,7 +59,7 @@ def recover_alone(deployment, node):
     """Makes this stopped member a cluster of its own, and returns the revision that the recovery has given it."""
     deployment.avoided = set(deployment.members)
     require_ctl("member", "recover", "--config", node.write_config(), "--yes", "--force")
-    deployment.wait_for_voters([node.start()])
+    deployment.wait_for_voters([node.launch()])
     return checks.read_all(deployment, node).header.revision
 
 
@@ -88,7 +88,7 @@ def recover_twice(deployment, random):
     for count, node in enumerate(
         others, 1
     ):  # Those with data are of the original history, and must give it up.
-        node.start()
+        node.launch()
         deployment.wait_for_voters([second, *others[:count]])
 
 
@@ -109,7 +109,7 @@ def outlast_stray_member(deployment, stray, head, random):
     stray.cluster_options = []
     deployment.update_member_lists([stray])
     deployment.last_saved = None
-    stray.start()
+    stray.launch()
 
 
 def stop_stray_member(deployment, random):
@@ -127,7 +127,7 @@ def force_beside_majority(deployment, random):
     """The forced member may refuse to start, or serve alone."""
     stray, head = stop_stray_member(deployment, random)
     stray.cluster_options = FORCE
-    stray.start(may_exit=True)
+    stray.launch(may_exit=True)
     deployment.wait(f"{stray.name} serves or exits", lambda: not stray.alive() or stray.is_serving())
     outlast_stray_member(deployment, stray, head, random)
 
@@ -141,7 +141,7 @@ def recover_beside_majority(deployment, random):
         )  # This ends the alarm of an earlier step, and limits has_logged() to this one.
     stray, head = stop_stray_member(deployment, random)
     require_ctl("member", "recover", "--config", stray.write_config(), "--yes", "--force")
-    deployment.wait_serving(stray.start())
+    deployment.wait_settled(stray.launch())
     for node in deployment.members:
         deployment.wait(f"{node.name} reports the conflict", lambda n=node: n.has_logged("cluster_conflict"))
     outlast_stray_member(deployment, stray, head, random)

@@ -72,7 +72,7 @@ def restore_members(deployment, backup, random):
         result = backups.restore(node, backup.files, *flags)
         require(result.returncode == 0, f"the restore on {node.name} failed: {result.stderr}")
     for node in random.sample(deployment.members, len(deployment.members)):
-        node.start()
+        node.launch()
     check_revision(deployment, revision)
 
 
@@ -89,7 +89,7 @@ def configure_restore(deployment, files, flags):
 
 def start_failing_restore(deployment):
     for node in deployment.members:
-        node.start(may_exit=True)
+        node.launch(may_exit=True)
     deployment.wait("the restore fails", lambda: not all(node.alive() for node in deployment.members))
     for node in deployment.members:
         node.stop()
@@ -103,7 +103,7 @@ def interrupt_restore(deployment, random):
     deployment.note(f"{victim.name} is killed after {event}, and loses its disk: {loses_disk}")
     deployment.wait(event, lambda: any(node.has_logged(event) for node in members), interval=0.002)
     victim.lose_disk() if loses_disk else victim.kill()
-    victim.start()
+    victim.launch()
 
 
 @operation(weight=2)
@@ -121,7 +121,7 @@ def restore_from(deployment, random):
         with deployment.use_key(encryption.new_key(), deployment.members):
             start_failing_restore(deployment)
     for node in deployment.members:
-        node.start()
+        node.launch()
     if is_interrupted and len(deployment.members) > 1:
         interrupt_restore(deployment, random)
     deployment.wait_for_voters(deployment.members)

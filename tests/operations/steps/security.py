@@ -38,9 +38,9 @@ def start_with_wrong_key(deployment, random):
     node = random.choice(deployment.members)
     node.stop()
     with deployment.use_key(encryption.new_key(), [node]):
-        node.start(may_exit=True)
+        node.launch(may_exit=True)
         deployment.wait(f"{node.name} refuses the wrong key", lambda: not node.alive())
-    node.start()
+    node.launch()
 
 
 def enable_authentication(client):
@@ -73,7 +73,7 @@ def outlive_token(deployment, random):
     node.lose_disk()
     node.state, node.cluster.options["auth_options"] = "new", [f'token_ttl = "{TOKEN_TTL_S}s"']
     node.cluster.options["api_options"] = ["streams_end_with_token = true"] if must_end else []
-    deployment.wait_serving(node.start())
+    deployment.wait_settled(node.launch())
     client, put = node.client, rpc.PutRequest(key=b"key")
     enable_authentication(client)
     token = log_in(client)

@@ -31,7 +31,7 @@ def wait_for_primary(deployment, primary):
         deployment.wait(
             f"{node.name} has the standbys {expected}", lambda n=node: read_standbys(n) == expected
         )
-        deployment.wait_serving(node)
+        deployment.wait_settled(node)
 
 
 def add_standby_site(deployment):
@@ -46,7 +46,7 @@ def add_standby_site(deployment):
     deployment.update_member_lists(west)
     for node in west:
         node.cluster_options = ['site = "west"', "join_only = true"]
-        node.start()
+        node.launch()
     wait_for_primary(deployment, east)
     return east, west
 
@@ -80,7 +80,7 @@ def try_wrong_sites(deployment, east, west, random):
     stopped = random.choice(west)
     stopped.kill()
     require(run_ctl("site", "switchover", "west", *via).returncode != 0, "an incomplete site was accepted")
-    stopped.start()
+    stopped.launch()
     wait_for_primary(deployment, east)
 
 
@@ -103,7 +103,7 @@ def switch_sites(deployment, random):
         )
     if victim:
         victim.kill()
-        victim.start()
+        victim.launch()
     switch_over(deployment, site, random.choice(deployment.members))
     wait_for_primary(deployment, primary)
     deployment.wait_for_writes(3)

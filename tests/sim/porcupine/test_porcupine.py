@@ -8,7 +8,6 @@ import pytest
 
 from harness import paths, peers
 
-SOURCES = paths.ROOT / "tests" / "sim" / "porcupine"
 EXPORT = paths.BUILD / "bin" / "keyway-sim-histories"
 SEEDS = range(11, 15)
 LINE = re.compile(r"ours=(\w+) porcupine=(\w+) operations=(\d+) mutation=(\w*)$")
@@ -17,7 +16,7 @@ LINE = re.compile(r"ours=(\w+) porcupine=(\w+) operations=(\d+) mutation=(\w*)$"
 @pytest.fixture(scope="module")
 def porcupine():
     try:
-        return peers.go_build("porcupine", ".", SOURCES)
+        return peers.porcupine()
     except peers.Unavailable as reason:
         pytest.skip(str(reason))
 

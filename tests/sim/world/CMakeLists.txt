@@ -21,10 +21,10 @@ keyway_test(NAME sim_test SLOW LABELS sim
   LIBS keyway_sim)
 
 # A fixed set of seeds; some of them twice, for the same trace.
-add_test(NAME sim_seeds COMMAND keyway-sim --seeds 1..10)
-add_test(NAME sim_more_seeds CONFIGURATIONS Slow COMMAND keyway-sim --seeds 11..120)
-add_test(NAME sim_same_trace CONFIGURATIONS Slow COMMAND keyway-sim --seeds 121..130 --twice)
+keyway_add_test(NAME sim_seeds COMMAND keyway-sim --seeds 1..10)
+keyway_add_test(NAME sim_more_seeds CONFIGURATIONS Slow COMMAND keyway-sim --seeds 11..120)
+keyway_add_test(NAME sim_same_trace CONFIGURATIONS Slow COMMAND keyway-sim --seeds 121..130 --twice)
 # And in two processes, whose addresses differ.
-add_test(NAME sim_same_trace_of_processes CONFIGURATIONS Slow COMMAND bash -c
+keyway_add_test(NAME sim_same_trace_of_processes CONFIGURATIONS Slow COMMAND bash -c
   "run() { '$<TARGET_FILE:keyway-sim>' --seeds 131..136 --verbose | grep -o '^seed.* hash [0-9a-f]*'; }; a=$(run); b=$(run); test -n \"$a\" -a \"$a\" = \"$b\"")
 set_tests_properties(sim_seeds sim_more_seeds sim_same_trace sim_same_trace_of_processes PROPERTIES LABELS sim TIMEOUT 1200)
