@@ -20,6 +20,7 @@ if sys.dont_write_bytecode:  # Each parallel worker would compile all test files
 pytest.register_assert_rewrite("harness", "runner")
 
 from harness import node_reports, paths, peers  # noqa: E402
+from harness.busy_machine import LOW_PRIORITY  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.distribution import WITHOUT_COMPILING  # noqa: E402
 from harness.root import Root  # noqa: E402
@@ -117,7 +118,7 @@ def packages():
         pytest.skip("packages are made of release builds")
     environment = {**os.environ, "DEB_BUILD_OPTIONS": "noautodbgsym"}
     environment |= {"DPKG_DEB_COMPRESSOR_TYPE": "zstd", "DPKG_DEB_COMPRESSOR_LEVEL": "1"}  # xz is slow.
-    subprocess.run(["nice", "make", "package", WITHOUT_COMPILING], cwd=paths.ROOT, check=True, env=environment)
+    subprocess.run([*LOW_PRIORITY, "make", "package", WITHOUT_COMPILING], cwd=paths.ROOT, check=True, env=environment)
     return {file.name.split("_")[0]: file for file in paths.PACKAGES.glob("*.deb")}
 
 

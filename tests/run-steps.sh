@@ -19,7 +19,8 @@ end_tree() {
   for child in $(pgrep -P "$1"); do end_tree "$child"; done
   kill -KILL "$1" 2>/dev/null || true
 }
-trap 'for child in $(jobs -p); do end_tree "$child"; done; rm -rf "$work"' EXIT
+# A run may not leave a process behind, however it ends.
+trap 'for child in $(pgrep -P $$); do end_tree "$child"; done; rm -rf "$work"' EXIT
 
 format_line() { printf '%4d:%02d  %s' $(($1 / 60)) $(($1 % 60)) "$2"; }
 

@@ -67,7 +67,7 @@ def name_of(variant):
 def run_step(name, command, junit, report, cwd=None, environment=None, is_beside=False):
     """Runs one runner; a runner that fails without a failed test in its report counts as one.
 
-    A step beside another one runs at a low priority, and prints its output when it has ended.
+    A step beside another one prints its output when it has ended.
     """
     if not is_beside:
         print(f"== {name}", flush=True)
@@ -75,8 +75,7 @@ def run_step(name, command, junit, report, cwd=None, environment=None, is_beside
     start, ticks = time.monotonic(), read_core_ticks()
     capture = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "errors": "replace"} if is_beside else {}
     done = subprocess.run(
-        ["nice", *command] if is_beside else command,
-        cwd=cwd, stdin=subprocess.DEVNULL, env={**os.environ, **(environment or {})}, **capture,
+        command, cwd=cwd, stdin=subprocess.DEVNULL, env={**os.environ, **(environment or {})}, **capture,
     )
     with REPORT_LOCK:
         failed_before = len(report.failed)

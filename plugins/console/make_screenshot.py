@@ -42,7 +42,6 @@ def stage_incident(cluster: Any) -> None:
     send_load(cluster, 12)
     leader.close_client()
     leader.start()
-    leader.wait_ready()
     send_load(cluster, 30)
 
 
@@ -50,8 +49,6 @@ def main() -> None:
     with make_console_cluster("console-screenshot") as cluster, launch_chromium() as browser:
         cluster.start()
         fill_store(cluster.one.client)
-        for node in cluster:
-            node.wait_published()
         page = browser.new_page(viewport={"width": 1280, "height": 760}, color_scheme="light")
         page.goto(format_url(cluster.one, key="/config/checkout.json", tab="history"))
         for text in ("Healthy", "Live", "Find deleted versions", "Whole value", "checkout.json"):

@@ -10,6 +10,7 @@ import tomllib
 
 from harness import paths
 from harness.admin_machine import AdminMachine
+from harness.busy_machine import read_member_variables
 from harness.cluster import free_port, wait_until
 from harness.encryption import new_key
 from harness.launcher import KEYWAY_ETCD, Launched
@@ -73,7 +74,7 @@ class Setup:
         return subprocess.run(
             ["sh", "-ec", f"{self.login}\n{command}"],
             cwd=self.folder,
-            env={"PATH": f"{paths.BUILD / 'bin'}:{os.environ['PATH']}"},
+            env={"PATH": f"{paths.BUILD / 'bin'}:{os.environ['PATH']}", **read_member_variables()},
             text=True,
             stdin=subprocess.DEVNULL,
             capture_output=True,

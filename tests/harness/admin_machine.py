@@ -6,6 +6,7 @@ import pathlib
 import subprocess
 
 from harness import paths
+from harness.busy_machine import read_member_variables
 from harness.cluster import free_port
 
 STAND_INS = {
@@ -44,7 +45,10 @@ class AdminMachine:
         done = subprocess.run(
             ["sh", "-ec", script],
             cwd=self.folder,
-            env={"PATH": f"{self.folder / 'bin'}:{paths.BUILD / 'bin'}:{os.environ['PATH']}"},
+            env={
+                "PATH": f"{self.folder / 'bin'}:{paths.BUILD / 'bin'}:{os.environ['PATH']}",
+                **read_member_variables(),
+            },
             text=True,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

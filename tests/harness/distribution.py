@@ -5,6 +5,7 @@ import os
 import subprocess
 
 from harness import paths
+from harness.busy_machine import LOW_PRIORITY
 from harness.manual import read_blocks, read_commands
 
 PAGE = "docs/extend/distribution.md"
@@ -16,7 +17,7 @@ WITHOUT_COMPILING = "compile=@ninja -C build -t commands $(1) >/dev/null"
 def run(folder, *words, **environment):
     """What a command says, and how it ends."""
     path = f"{paths.KEYWAYCTL.parent}:{os.environ['PATH']}"
-    done = subprocess.run(["nice", *words], cwd=folder, capture_output=True, text=True, timeout=900,
+    done = subprocess.run([*LOW_PRIORITY, *words], cwd=folder, capture_output=True, text=True, timeout=900,
                           env={**os.environ, "PATH": path, **environment})  # fmt: skip
     return done.returncode, done.stdout + done.stderr
 

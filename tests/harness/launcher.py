@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs a program that takes etcd's flags, with exactly the flags and variables that a test gives."""
 
-import os
 import pathlib
 import subprocess
 from collections.abc import Mapping, Sequence
 
 from harness import paths
+from harness.busy_machine import read_member_variables
 from harness.cluster import DIE_WITH_PARENT, wait_until
 
 KEYWAY_ETCD = paths.BUILD / "bin" / "etcd"
@@ -23,7 +23,6 @@ class Launched:
         program: pathlib.Path = KEYWAY_ETCD,
     ) -> None:
         self.log = log
-        inherited = {name: value for name, value in os.environ.items() if name == "KEYWAY_KEEP_SLOW_LEADER"}
         with open(log, "wb") as out:
             self.process = subprocess.Popen(
                 [*DIE_WITH_PARENT, str(program), *flags],
@@ -33,7 +32,7 @@ class Launched:
                 env={
                     "PATH": "/usr/bin:/bin",
                     "KEYWAY_TEMPORARY_DATA": "true",
-                    **inherited,
+                    **read_member_variables(),
                     **(environment or {}),
                 },
             )

@@ -7,11 +7,12 @@ import signal
 import subprocess
 
 from harness import paths, pki
+from harness.busy_machine import LOW_PRIORITY
 from harness.cluster import DIE_WITH_PARENT, wait_until
 from harness.stalls import IS_TIMED
 
 # In a test, the members get the CPU before the load does. A benchmark and a timed test must not slow their load down.
-LOW_PRIORITY = ["nice"] if "PYTEST_VERSION" in os.environ and not IS_TIMED else []
+PRIORITY = LOW_PRIORITY if "PYTEST_VERSION" in os.environ and not IS_TIMED else ()
 
 
 class Load:
@@ -26,7 +27,7 @@ class Load:
             command += ["--ack-log", str(ack_log)]
         self.ack_log = ack_log
         self.process = subprocess.Popen(
-            [*DIE_WITH_PARENT, *LOW_PRIORITY, *command],
+            [*DIE_WITH_PARENT, *PRIORITY, *command],
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,

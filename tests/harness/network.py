@@ -107,9 +107,14 @@ def reach_registries() -> Iterator[None]:
 
 
 def choose_ports_for(owner: str) -> None:
-    """Makes the following results of free_port() depend only on this name, unless another process has those ports."""
+    """Makes the following results of free_port() depend only on this name, if the network is private.
+
+    On the machine's network, the same test may be running in another clone, which does not see this clone's claims.
+    """
     global _next_port_index
-    _next_port_index = zlib.crc32(owner.encode())
+    _next_port_index = zlib.crc32(
+        f"{owner} {os.getpid()}".encode() if _current == MACHINE else owner.encode()
+    )
 
 
 @contextlib.contextmanager

@@ -16,7 +16,8 @@ RELEASE_BEFORE_SETTINGS = "e07b48b4"  # The last commit with cluster version 3.
 RELEASE_BEFORE_SITES = "197847b6"  # The last commit with cluster version 4.
 RELEASE_0_4 = "9f5abc10"
 RELEASE_0_5 = "28071d33"
-RELEASE_0_6 = "59b1e70e"  # CI upgrades from this one.
+RELEASE_0_6 = "59b1e70e"
+UPGRADED_IN_CI = RELEASE_0_6
 LATEST_RELEASE = "bc06a486"  # Release 0.7. CI lints what has changed since.
 CLUSTER_VERSIONS = {
     RELEASE_0_1: 1,

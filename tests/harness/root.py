@@ -10,6 +10,7 @@ import socket
 import subprocess
 
 from harness import paths
+from harness.busy_machine import read_member_variables
 
 LIMIT_S = 180
 PATH = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
@@ -108,7 +109,7 @@ class Root:
 
     def run(self, *words, limit_s=LIMIT_S):
         """What the command prints; it must succeed."""
-        done = subprocess.run(self.command(*words), capture_output=True, text=True, timeout=limit_s, env=PATH)
+        done = subprocess.run(self.command(*words), capture_output=True, text=True, timeout=limit_s, env=PATH | read_member_variables())
         assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
         return done.stdout + done.stderr
 
@@ -128,7 +129,7 @@ class Root:
     def serve(self, *words):
         """Starts a node as a service manager does: it returns when the node says that it is ready."""
         with self.notified() as manager:
-            node = subprocess.Popen(self.command(*words), env={"NOTIFY_SOCKET": "/run/test/notify"})
+            node = subprocess.Popen(self.command(*words), env={"NOTIFY_SOCKET": "/run/test/notify", **read_member_variables()})
             try:
                 assert manager.recv(4096).startswith(b"READY=1\nSTATUS=serves")
             except BaseException:

@@ -52,9 +52,10 @@ def start():
         told.bind(str(place))
         place.chmod(0o777)
         as_user = ["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"]
+        inherited = {name: value for name, value in os.environ.items() if name == "KEYWAY_KEEP_SLOW_LEADER"}
         node = subprocess.Popen(
             [*as_user, *unit["ExecStart"].split()],
-            cwd=data, env={"NOTIFY_SOCKET": str(place)}, start_new_session=True,
+            cwd=data, env={"NOTIFY_SOCKET": str(place), **inherited}, start_new_session=True,
             stdin=subprocess.DEVNULL, stdout=log, stderr=log,
         )  # fmt: skip
         PID.write_text(str(node.pid))

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs lint.py on the files that the changes since the latest release can affect."""
 
-import os
 import re
 import subprocess
 import sys
@@ -25,7 +24,7 @@ LANGUAGES: list[tuple[Callable[[Path], bool], str]] = [
 ]
 ALL_C_FILES = r"\.clang-(format|tidy)|CMakePresets\.json|.*\.proto|.*\.(h|hpp)\.in"
 # These commands of CMake can change how an unchanged file compiles.
-COMPILE_COMMANDS = r"\b(?:\w*_(?:compile_\w+|include_directories)|set\(CMAKE_(?:C|CXX)_\w+|set_source_files_properties)[^)]*\)"
+COMPILE_COMMANDS = r"\b(?:\w*(?:compile_\w+|include_directories|link_libraries|source_files_properties)\(|set\(CMAKE_(?:C|CXX)_)[^)]*"
 
 
 def read_git(root: Path, *arguments: str) -> str:
@@ -48,15 +47,17 @@ def has_other_matches(root: Path, commit: str, name: str, pattern: str) -> bool:
 
 def add_includers(changed: Iterable[Path], sources: Iterable[Path]) -> set[Path]:
     """Returns the changed files and all sources that include one of them, also through other headers."""
-    includers: dict[Path, list[Path]] = {}
+    includers: dict[str, list[Path]] = {}
     for source in sources:
-        for header in lint.list_includes(source):
-            includers.setdefault(Path(os.path.normpath(header)), []).append(source)
+        for name in re.findall(r'(?m)^\s*#\s*include\s*["<](.+?)[">]', source.read_text(errors="replace")):
+            includers.setdefault(name.rpartition("../")[2], []).append(source)
     affected, pending = set(), list(changed)
     while pending:
         if (file := pending.pop()) not in affected:
             affected.add(file)
-            pending += includers.get(file, [])
+            # Any folder may be an include directory, so every end of the path counts.
+            for start in range(len(file.parts)):
+                pending += includers.get("/".join(file.parts[start:]), [])
     return affected
 
 

@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from harness import paths
+from harness.busy_machine import LOW_PRIORITY
 
 pytestmark = [pytest.mark.slow, pytest.mark.machine_network]
 
@@ -37,7 +38,7 @@ CASES = [
 
 
 def lint(file):
-    command = ["nice", sys.executable, paths.ROOT / "tests/lint/lint.py", file]
+    command = [*LOW_PRIORITY, sys.executable, paths.ROOT / "tests/lint/lint.py", file]
     # clang-tidy's run configures a build directory, which CI's own run of the linters may be using.
     with paths.lock("lint") if file.suffix in (".c", ".cc", ".hpp") else contextlib.nullcontext():
         return subprocess.run(command, capture_output=True, text=True)

@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 
 from harness import network
+from harness.busy_machine import KEEP_SLOW_LEADER
 from harness.stalls import IS_TIMED
 from runner.schedule import uses_module_fixture
 
-KEEP_SLOW_LEADER = "KEYWAY_KEEP_SLOW_LEADER"
 # The test or the file that owns the current namespace, and the namespace's descriptor.
 OWNER = pytest.StashKey[tuple[pytest.Item | pathlib.Path, int]]()
 FILES_WITH_MODULE_FIXTURES = pytest.StashKey[set[pathlib.Path]]()
@@ -32,12 +32,13 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 
 def enter_network(item: pytest.Item) -> None:
-    is_on_machine = item.get_closest_marker("machine_network") is not None
     owner = item.path if item.path in item.config.stash[FILES_WITH_MODULE_FIXTURES] else item
     earlier_owner, earlier = item.config.stash.get(OWNER, (None, network.MACHINE))
     if owner == earlier_owner:
         return
     network.release_ports()
+    sharers = [item] if owner is item else [other for other in item.session.items if other.path == owner]
+    is_on_machine = any(other.get_closest_marker("machine_network") for other in sharers)
     namespace = network.MACHINE if is_on_machine or not network.can_isolate() else network.create_namespace()
     if namespace != earlier:
         network.enter_namespace(namespace)

@@ -32,7 +32,7 @@ RELEASE_BUILDS: list[Provider] = [
 
 
 def list_queues(tier: str) -> list[list[Provider]]:
-    commits = [releases.RELEASE_0_6] if tier == "ci" else releases.list_tested_releases()
+    commits = [releases.UPGRADED_IN_CI] if tier == "ci" else releases.list_tested_releases()
     earlier: list[Provider] = [functools.partial(releases.build_release, commit) for commit in commits]
     return [CI_BUILDS, CI_DOWNLOADS, earlier + ([] if tier == "ci" else RELEASE_BUILDS)]
 

@@ -95,18 +95,15 @@ class ReleaseCheck:
     def list_open_steps(self) -> list[str]:
         """Returns the steps that have not passed at full length on today's sources, except the skipped ones.
 
-        Any step is open if its last run did not pass.
+        Any step is open if one of its recorded runs did not pass.
         """
         records = self.read_records()
 
         def is_open(step: str) -> bool:
             runs = records.get(step, [])
-            if runs and runs[-1].result != "passed":
+            if any(run.result != "passed" for run in runs):
                 return True
-            has_passed = any(run.is_full_run() and run.result == "passed" for run in runs)
-            is_done = (
-                has_passed and self._is_current(step, runs[0]) and all(run.result == "passed" for run in runs)
-            )
+            is_done = bool(runs) and runs[0].is_full_run() and self._is_current(step, runs[0])
             return not is_done and not self._explain_skip(step)
 
         return list(filter(is_open, STEPS))
@@ -218,7 +215,7 @@ def main() -> int:
     options = parser.parse_args()
     if unknown := [step for step in options.steps if step not in STEPS]:
         parser.error(f"unknown step {unknown[0]}. The steps are: {' '.join(STEPS)}")
-    check = ReleaseCheck(paths.ROOT, releases.RELEASE_0_6)
+    check = ReleaseCheck(paths.ROOT, releases.UPGRADED_IN_CI)
     if options.report:
         print(check.write_page())
         return 0

@@ -266,6 +266,7 @@ def test_an_edit_during_a_step_voids_it_and_ends_the_check(check, tmp_path):
 
 def test_a_failed_step_stays_open_although_it_is_usually_skipped(check):
     assert not check.run(["soak-rocksdb"], FAILING)
+    assert check.run(["soak-rocksdb"], {**PLAIN, "SECONDS": "1"})
     assert set(check.list_open_steps()) == DEFAULT_STEPS | {"soak-rocksdb"}
 
 

@@ -82,7 +82,7 @@ def founders_never_started(scene: Scene) -> Steps:
         node.launch()
 
 
-@row("disk_stalled")
+@row("disk_stalled", impairs_leader=True)
 def hung_disk(scene: Scene) -> Steps:
     switches = {node: node.flush_switches()[0] for node in scene.make_cluster(3)}
     victim = scene.start().leader()
@@ -108,7 +108,7 @@ def slow_disk(scene: Scene) -> Steps:
     stop_writing()
 
 
-@row("cpu_starved")
+@row("cpu_starved", impairs_leader=True)
 def starved_leader(scene: Scene) -> Steps:
     victim = scene.start(3).leader()
     scene.keep_writing(victim)
@@ -118,7 +118,7 @@ def starved_leader(scene: Scene) -> Steps:
     end_fault()
 
 
-@row("member_cut_off")
+@row("member_cut_off", impairs_leader=True)
 def isolated_member(scene: Scene) -> Steps:
     scene.make_linked_cluster()
     victim = scene.start().leader()

@@ -34,19 +34,20 @@ class Row:
     finding: str
     run: Callable[[Scene], Steps]
     is_long: bool  # The row runs only before a release.
+    impairs_leader: bool  # The row keeps the product's rules for a slow leader.
 
 
 ROWS: dict[str, Row] = {}
 
 
 def row(
-    finding: str, is_long: bool = False
+    finding: str, is_long: bool = False, impairs_leader: bool = False
 ) -> Callable[[Callable[[Scene], Steps]], Callable[[Scene], Steps]]:
     """Registers a row under the name of its function."""
 
     def register(run: Callable[[Scene], Steps]) -> Callable[[Scene], Steps]:
         assert run.__name__ not in ROWS, f"two rows are named {run.__name__}"
-        ROWS[run.__name__] = Row(finding, run, is_long)
+        ROWS[run.__name__] = Row(finding, run, is_long, impairs_leader)
         return run
 
     return register

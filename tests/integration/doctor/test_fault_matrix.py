@@ -81,10 +81,10 @@ def wait_for_text(scene: Scene, finding: Finding) -> None:
 
 
 def list_cases() -> list[Any]:
-    return [
-        pytest.param(row, id=name, marks=[pytest.mark.release] if row.is_long else [])
-        for name, row in ROWS.items()
-    ]
+    def list_marks(row: Row) -> list[Any]:
+        return [pytest.mark.release] * row.is_long + [pytest.mark.elections] * row.impairs_leader
+
+    return [pytest.param(row, id=name, marks=list_marks(row)) for name, row in ROWS.items()]
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ import urllib.request
 import pytest
 
 from harness import paths, peers, pki
+from harness.busy_machine import read_member_variables
 from harness.client import Client
 from harness.cluster import DIE_WITH_PARENT, add_member, free_port, wait_until
 
@@ -36,7 +37,7 @@ def start(tmp_path):
         with open(log, "wb") as out:
             process = subprocess.Popen(
                 [*DIE_WITH_PARENT, *program, *flags],
-                stdout=out, stderr=subprocess.STDOUT, cwd=tmp_path, env={**ENVIRONMENT, **environment},
+                stdout=out, stderr=subprocess.STDOUT, cwd=tmp_path, env={**ENVIRONMENT, **read_member_variables(), **environment},
             )  # fmt: skip
         process.log = log
         started.append(process)

@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from harness import monitoring, paths
+from harness.busy_machine import LOW_PRIORITY
 
 # These hide every package that the server needs from CMake.
 NO_PACKAGES = [f"-DCMAKE_DISABLE_FIND_PACKAGE_{name}=ON" for name in ("absl", "OpenSSL", "Protobuf", "GTest")]
@@ -18,7 +19,7 @@ def run(*command, **options):
 
 
 def configure(source, build, *options):
-    return run("nice", "cmake", "-S", source, "-B", build, "-G", "Ninja", *options)
+    return run(*LOW_PRIORITY, "cmake", "-S", source, "-B", build, "-G", "Ninja", *options)
 
 
 def test_an_installed_tree_runs_after_a_move(make_cluster, tmp_path):
@@ -51,7 +52,7 @@ def test_fetchcontent_builds_a_plugin_without_the_libraries_of_the_server(tmp_pa
     (project / "plugin.cc").write_text("#include <keyway/abi.h>\n#include <keyway/slice.hpp>\n")
 
     configured = configure(project, project / "build", *NO_PACKAGES)
-    built = run("nice", "cmake", "--build", project / "build")
+    built = run(*LOW_PRIORITY, "cmake", "--build", project / "build")
 
     assert configured.returncode == 0, configured.stderr
     assert built.returncode == 0, built.stdout
@@ -166,7 +167,7 @@ def test_a_new_plugin_builds_with_the_installed_sdk(sdk, tmp_path):
     project = tmp_path / "my-metrics"
 
     configure(project, project / "build", f"-DCMAKE_PREFIX_PATH={sdk}").check_returncode()
-    run("nice", "cmake", "--build", project / "build").check_returncode()
+    run(*LOW_PRIORITY, "cmake", "--build", project / "build").check_returncode()
     checked = run(paths.KEYWAYCTL, "plugin", "check", project / "build/my-metrics.so")
 
     assert checked.returncode == 0, checked.stdout + checked.stderr

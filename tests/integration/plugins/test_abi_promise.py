@@ -14,6 +14,7 @@ import pytest
 
 from abi.promise import sdk_history
 from harness import paths, webhook
+from harness.busy_machine import LOW_PRIORITY
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
 from harness.oidc_users import DENIED, outcome
@@ -42,7 +43,7 @@ def build(part, tmp_path):
         command = [*COMPILERS[source.suffix], *includes, "-fPIC", "-pthread"]
         # The sources of a release never change. With relative paths, ccache finds their objects again.
         cache = ["env", f"CCACHE_BASEDIR={tmp_path}", "ccache"] if shutil.which("ccache") else []
-        subprocess.run(["nice", *cache, *command, "-c", "-o", f"{name}.o", copy], cwd=tmp_path, check=True)
+        subprocess.run([*LOW_PRIORITY, *cache, *command, "-c", "-o", f"{name}.o", copy], cwd=tmp_path, check=True)
         subprocess.run([*command, "-shared", "-o", library, f"{name}.o", *libraries], cwd=tmp_path, check=True)
         return library
 
@@ -179,7 +180,7 @@ def test_an_old_plugin_in_rust_runs(make_cluster, part, tmp_path):
     manifest.write_text(text)
     environment = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target")}
     environment |= {"CARGO_PROFILE_DEV_DEBUG": "0", "CARGO_INCREMENTAL": "0"}
-    subprocess.run(["nice", "cargo", "build", "--offline"], cwd=crate, check=True, env=environment)
+    subprocess.run([*LOW_PRIORITY, "cargo", "build", "--offline"], cwd=crate, check=True, env=environment)
     (tmp_path / "keys").write_text(f"{hashlib.sha256(b'secret').hexdigest()} root\n")
     cluster = make_cluster(1, start=False, tls="0")
     library = tmp_path / "target" / "debug" / "libauth_api_keys.so"

@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from harness import paths
+from harness.busy_machine import LOW_PRIORITY
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.manual import read_blocks, read_steps
@@ -32,7 +33,7 @@ def library(kind, sdk, tmp_path_factory):
     (folder / "plugin.cc").write_text(extended)
     flags = {"asan": "-fsanitize=address,undefined", "tsan": "-fsanitize=thread"}.get(paths.SANITIZED, "")
     environment = {**os.environ, "CMAKE_PREFIX_PATH": str(sdk), "CXXFLAGS": flags}
-    for command in (["nice", "cmake", "-B", "build"], ["nice", "cmake", "--build", "build"]):
+    for command in ([*LOW_PRIORITY, "cmake", "-B", "build"], [*LOW_PRIORITY, "cmake", "--build", "build"]):
         done = subprocess.run(
             command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300, check=False
         )

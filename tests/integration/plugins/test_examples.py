@@ -11,6 +11,7 @@ import time
 import pytest
 
 from harness import paths
+from harness.busy_machine import LOW_PRIORITY
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
 from harness.loadgen import Writers, verify
@@ -31,8 +32,8 @@ def libraries(keyway_only, sdk, tmp_path_factory):
     environment = {**os.environ, "CMAKE_PREFIX_PATH": str(sdk), "CFLAGS": flags, "CXXFLAGS": flags}
     for name in EXAMPLES:
         copy = shutil.copytree(SOURCES / name, place / name)
-        run("nice", "cmake", "-G", "Ninja", "-S", copy, "-B", copy / "build", env=environment)
-        run("nice", "cmake", "--build", copy / "build")
+        run(*LOW_PRIORITY, "cmake", "-G", "Ninja", "-S", copy, "-B", copy / "build", env=environment)
+        run(*LOW_PRIORITY, "cmake", "--build", copy / "build")
     return {name: place / name / "build" / f"{name}.so" for name in EXAMPLES}
 
 

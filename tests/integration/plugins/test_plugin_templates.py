@@ -20,6 +20,7 @@ import pytest
 
 from harness import paths
 from harness.auth import enable_auth, log_in
+from harness.busy_machine import LOW_PRIORITY
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
 from harness.ctl import ctl_at
@@ -71,7 +72,7 @@ def build(sdk, folder, kind, language):
     environment = {**os.environ, "CARGO_TARGET_DIR": str(folder / "target")}
     environment |= {"CARGO_PROFILE_DEV_DEBUG": "0", "CARGO_INCREMENTAL": "0"}
     for command in commands:
-        done = subprocess.run(["nice", *command], cwd=place.parent, capture_output=True, text=True, env=environment)
+        done = subprocess.run([*LOW_PRIORITY, *command], cwd=place.parent, capture_output=True, text=True, env=environment)
         if done.returncode != 0 or "warning:" in done.stdout + done.stderr:
             return f"{command}\n{done.stdout}{done.stderr}"
         if command is commands[0]:

@@ -12,6 +12,7 @@ import subprocess
 import pytest
 
 from harness import paths, peers
+from harness.busy_machine import LOW_PRIORITY
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.pki import replace_file
@@ -38,7 +39,7 @@ def cargo(sdk, tmp_path_factory):
         shutil.copytree(folder, copy)
         manifest = (copy / "Cargo.toml").read_text()
         (copy / "Cargo.toml").write_text(manifest.replace('"/usr/share/', f'"{sdk}/share/'))
-        command = ["nice", CARGO, *words, "--offline"]
+        command = [*LOW_PRIORITY, CARGO, *words, "--offline"]
         done = subprocess.run(command, cwd=copy, capture_output=True, text=True, env={**environment, **more})
         assert done.returncode == 0 and "warning:" not in done.stderr, done.stdout + done.stderr
         return target / "debug"
