@@ -17,6 +17,7 @@ from harness import paths, webhook
 from harness.busy_machine import LOW_PRIORITY
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
+from harness.compiler_cache import LAUNCHER, make_cache_variables
 from harness.oidc_users import DENIED, outcome
 
 SDK = paths.ROOT / "sdk"
@@ -41,10 +42,9 @@ def build(part, tmp_path):
         copy.write_text(copy.read_text().replace("@NAME@", name))
         includes = [f"-I{part('include')}", f"-I{part('cpp')}"]
         command = [*COMPILERS[source.suffix], *includes, "-fPIC", "-pthread"]
-        # The sources of a release never change. With relative paths, ccache finds their objects again.
-        cache = ["env", f"CCACHE_BASEDIR={tmp_path}", "ccache"] if shutil.which("ccache") else []
-        subprocess.run([*LOW_PRIORITY, *cache, *command, "-c", "-o", f"{name}.o", copy], cwd=tmp_path, check=True)
-        subprocess.run([*command, "-shared", "-o", library, f"{name}.o", *libraries], cwd=tmp_path, check=True)
+        options = {"cwd": tmp_path, "env": os.environ | make_cache_variables(tmp_path), "check": True}
+        subprocess.run([*LOW_PRIORITY, *LAUNCHER, *command, "-c", "-o", f"{name}.o", copy], **options)
+        subprocess.run([*command, "-shared", "-o", library, f"{name}.o", *libraries], **options)
         return library
 
     return compile_it

@@ -12,6 +12,7 @@ from harness import paths
 from harness.busy_machine import LOW_PRIORITY
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
+from harness.compiler_cache import make_cache_variables
 from harness.manual import read_blocks, read_steps
 from harness.versions import run_ctl
 
@@ -33,6 +34,7 @@ def library(kind, sdk, tmp_path_factory):
     (folder / "plugin.cc").write_text(extended)
     flags = {"asan": "-fsanitize=address,undefined", "tsan": "-fsanitize=thread"}.get(paths.SANITIZED, "")
     environment = {**os.environ, "CMAKE_PREFIX_PATH": str(sdk), "CXXFLAGS": flags}
+    environment |= make_cache_variables(tmp_path_factory.getbasetemp())
     for command in ([*LOW_PRIORITY, "cmake", "-B", "build"], [*LOW_PRIORITY, "cmake", "--build", "build"]):
         done = subprocess.run(
             command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300, check=False

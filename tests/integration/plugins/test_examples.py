@@ -14,6 +14,7 @@ from harness import paths
 from harness.busy_machine import LOW_PRIORITY
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
+from harness.compiler_cache import make_cache_variables
 from harness.loadgen import Writers, verify
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -30,10 +31,11 @@ def libraries(keyway_only, sdk, tmp_path_factory):
     place = tmp_path_factory.mktemp("examples")
     flags = {"asan": "-fsanitize=address,undefined", "tsan": "-fsanitize=thread"}.get(paths.SANITIZED, "")
     environment = {**os.environ, "CMAKE_PREFIX_PATH": str(sdk), "CFLAGS": flags, "CXXFLAGS": flags}
+    environment |= make_cache_variables(place.parent)
     for name in EXAMPLES:
         copy = shutil.copytree(SOURCES / name, place / name)
         run(*LOW_PRIORITY, "cmake", "-G", "Ninja", "-S", copy, "-B", copy / "build", env=environment)
-        run(*LOW_PRIORITY, "cmake", "--build", copy / "build")
+        run(*LOW_PRIORITY, "cmake", "--build", copy / "build", env=environment)
     return {name: place / name / "build" / f"{name}.so" for name in EXAMPLES}
 
 

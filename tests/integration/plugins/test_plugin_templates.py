@@ -23,6 +23,7 @@ from harness.auth import enable_auth, log_in
 from harness.busy_machine import LOW_PRIORITY
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
+from harness.compiler_cache import make_cache_variables
 from harness.ctl import ctl_at
 from harness.manual import read_blocks, read_steps
 from harness.observers import audit
@@ -71,6 +72,7 @@ def build(sdk, folder, kind, language):
         library = folder / "target" / "debug" / f"libmy_{kind.replace('-', '_')}.so"
     environment = {**os.environ, "CARGO_TARGET_DIR": str(folder / "target")}
     environment |= {"CARGO_PROFILE_DEV_DEBUG": "0", "CARGO_INCREMENTAL": "0"}
+    environment |= make_cache_variables(folder.parent)
     for command in commands:
         done = subprocess.run([*LOW_PRIORITY, *command], cwd=place.parent, capture_output=True, text=True, env=environment)
         if done.returncode != 0 or "warning:" in done.stdout + done.stderr:
