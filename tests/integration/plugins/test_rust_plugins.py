@@ -142,11 +142,14 @@ def panics(tmp_path):
     crate = tmp_path / "panics"
     shutil.copytree(paths.ROOT / "sdk/examples/auth-api-keys", crate)
     (crate / "src/lib.rs").write_text(PANICS)
+    # All crates share one target folder. Under the example's name, cargo would take this library for the example's.
+    manifest = crate / "Cargo.toml"
+    manifest.write_text(manifest.read_text().replace("auth_api_keys", "panics"))
     return crate
 
 
 def test_a_panic_fails_the_request_alone(cargo, start, panics):
-    node = start(cargo(panics, "build") / "libauth_api_keys.so")
+    node = start(cargo(panics, "build") / "libpanics.so")
 
     assert "panicked" in refusal(node)
 
@@ -156,7 +159,7 @@ def test_a_panic_fails_the_request_alone(cargo, start, panics):
 
 def test_a_panic_that_aborts_is_that_of_the_plugin(cargo, start, panics):
     """For `panic = "abort"` in a Cargo.toml."""
-    node = start(cargo(panics, "build", CARGO_PROFILE_DEV_PANIC="abort") / "libauth_api_keys.so")
+    node = start(cargo(panics, "build", CARGO_PROFILE_DEV_PANIC="abort") / "libpanics.so")
     node.cluster.BAD_LOG = re.compile("Sanitizer|CHECK failed")  # What it says of a broken contract is expected.
 
     refusal(node)
