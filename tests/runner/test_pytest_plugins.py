@@ -151,7 +151,7 @@ def observe_surroundings(tmp_path, *options, **variables):
 
 
 def test_each_test_has_its_own_network_and_the_same_ports_in_any_order(tmp_path):
-    if not network.can_isolate():
+    if not network.can_isolate():  # `make test` must pass without root. CI counts this skip as a failure.
         pytest.skip("network namespaces need root")
     seen, alone = observe_surroundings(tmp_path), observe_surroundings(tmp_path, "-k", "surroundings[c]")
 
