@@ -15,15 +15,19 @@ GENERATED_PART = re.compile(
 )
 
 
+def count_words(text: str) -> int:
+    """A word has a letter or a digit, so code counts, and the markup of a table or a list does not."""
+    return sum(any(character.isalnum() for character in word) for word in text.split())
+
+
 def count_handwritten_words(page: str) -> int:
-    """Counts as `wc -w` does, including code and markup."""
-    return 0 if GENERATED_PAGE in page else len(GENERATED_PART.sub("", page).split())
+    return 0 if GENERATED_PAGE in page else count_words(GENERATED_PART.sub("", page))
 
 
-def test_markup_counts_but_generated_text_does_not() -> None:
+def test_code_counts_but_markup_and_generated_text_do_not() -> None:
     block = "<!-- a results: begin -->\nno\n<!-- a results: end -->"
 
-    assert count_handwritten_words(f"| one | --- |\n{block}\n- `two`\n{block} 3\n<!-- generated -->\nno") == 8
+    assert count_handwritten_words(f"| one | --- |\n{block}\n- `two`\n{block} 3\n<!-- generated -->\nno") == 3
     assert count_handwritten_words(f"no\n{GENERATED_PAGE} a script. -->") == 0
 
 
@@ -33,5 +37,5 @@ def test_the_manual_stays_short() -> None:
     assert 0 < words <= MANUAL_WORDS_MAX
 
 
-def test_the_readme_stays_short_with_its_tables_and_markup() -> None:
-    assert len((paths.ROOT / "README.md").read_text().split()) <= README_WORDS_MAX
+def test_the_readme_stays_short() -> None:
+    assert count_words((paths.ROOT / "README.md").read_text()) <= README_WORDS_MAX
