@@ -18,9 +18,15 @@ constexpr size_t kGroupsMax = 1024;
 
 }  // namespace
 
-void ObsoleteRecords::BeginGroup() {
-  if (groups_.size() >= kGroupsMax) MergeGroups();
-  groups_.push_back({.removed_at = groups_.empty() ? 0 : groups_.back().removed_at});
+void ObsoleteRecords::Append(const Group& records) {
+  if (records.totals.count == 0) return;
+  const bool begins_group = groups_.empty() || (groups_.back().totals.bytes >= kGroupBytesMin &&
+                                                groups_.back().removed_at < records.removed_at);
+  if (begins_group && groups_.size() >= kGroupsMax) MergeGroups();
+  Group& group = begins_group ? groups_.emplace_back() : groups_.back();
+  group.removed_at = std::max(group.removed_at, records.removed_at);
+  group.totals.count += records.totals.count;
+  group.totals.bytes += records.totals.bytes;
 }
 
 void ObsoleteRecords::MergeGroups() {
@@ -43,17 +49,19 @@ void ObsoleteRecords::AddUnknown(int64_t removed_at) {
 }
 
 void ObsoleteRecords::Postpone(int64_t revision) {
+  Append(std::exchange(latest_, {}));
   for (Group& group : groups_) group.removed_at = std::max(group.removed_at, revision);
 }
 
 void ObsoleteRecords::OnCompacted(int64_t revision) {
   if (revision >= unknown_until_) unknown_until_ = 0;
+  if (latest_.removed_at <= revision) latest_ = {};
   groups_.erase(groups_.begin(), std::ranges::upper_bound(groups_, revision, {}, &Group::removed_at));
 }
 
 std::optional<RecordTotals> ObsoleteRecords::Sum() const {
   if (unknown_until_ != 0) return std::nullopt;
-  RecordTotals sum;
+  RecordTotals sum = latest_.totals;
   for (const Group& group : groups_) {
     sum.count += group.totals.count;
     sum.bytes += group.totals.bytes;
@@ -64,6 +72,7 @@ std::optional<RecordTotals> ObsoleteRecords::Sum() const {
 // Each group is three varints: its revision minus that of the previous group, its count, and its bytes.
 std::string ObsoleteRecords::Encode() {
   KW_CHECK(unknown_until_ == 0);
+  Append(std::exchange(latest_, {}));
   MergeGroups();
   std::string bytes;
   int64_t previous = 0;
@@ -86,6 +95,7 @@ bool ObsoleteRecords::Decode(std::string_view bytes) {
     if (!reader.ok()) return false;
   }
   groups_ = std::move(groups);
+  latest_ = {};
   unknown_until_ = 0;
   return true;
 }

@@ -13,6 +13,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace keyway::mvcc {
@@ -24,13 +25,16 @@ struct RecordTotals {
 
 class ObsoleteRecords {
  public:
-  // Adds a record that a compaction at `removed_at` or later removes.
+  // Adds a record that a compaction at `removed_at` or later removes. It may be one less than in an earlier call, because
+  // the tombstones of a revision outlast the versions that they delete.
   void Add(int64_t removed_at, size_t bytes) {
-    if (groups_.empty() || groups_.back().totals.bytes >= kGroupBytesMin) BeginGroup();
-    Group& group = groups_.back();
-    group.removed_at = group.removed_at > removed_at ? group.removed_at : removed_at;
-    ++group.totals.count;
-    group.totals.bytes += bytes;
+    if (removed_at < latest_.removed_at) {
+      Append({removed_at, {1, bytes}});
+      return;
+    }
+    if (removed_at > latest_.removed_at) Append(std::exchange(latest_, {.removed_at = removed_at}));
+    ++latest_.totals.count;
+    latest_.totals.bytes += bytes;
   }
   // Declares that the store has an unknown number of records that a compaction at `removed_at` removes.
   void AddUnknown(int64_t removed_at);
@@ -43,7 +47,7 @@ class ObsoleteRecords {
   // and kGroupBytesMin.
   [[nodiscard]] std::optional<RecordTotals> Sum() const;
 
-  // Sum() must have a value.
+  // Call it between two revisions. Sum() must have a value.
   [[nodiscard]] std::string Encode();
   // Replaces the contents. Returns false, and changes nothing, if `bytes` are malformed.
   [[nodiscard]] bool Decode(std::string_view bytes);
@@ -56,10 +60,11 @@ class ObsoleteRecords {
     RecordTotals totals;
   };
 
-  void BeginGroup();
+  void Append(const Group& records);
   void MergeGroups();
 
   std::vector<Group> groups_;
+  Group latest_;  // The records with the highest revision so far. They join `groups_` once no earlier ones can follow.
   int64_t unknown_until_ = 0;  // It is 0 if all records are counted.
 };
 

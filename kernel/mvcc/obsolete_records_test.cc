@@ -41,6 +41,23 @@ TEST(ObsoleteRecords, TheSumIsATightUpperBoundAfterAnyCompactionAndRestart) {
   }
 }
 
+TEST(ObsoleteRecords, ACompactionAtADeleteLeavesOnlyItsTombstones) {
+  for (const bool is_restarted : {false, true}) {
+    ObsoleteRecords records;
+    for (const int64_t revision : {7, 8}) {
+      for (int key = 0; key < 1000; ++key) {
+        records.Add(revision, 100'000);
+        records.Add(revision + 1, 20);
+      }
+    }
+    ASSERT_TRUE(!is_restarted || records.Decode(records.Encode()));
+
+    records.OnCompacted(8);
+
+    EXPECT_EQ(SumOf(records), (RecordTotals{1000, 20'000}));
+  }
+}
+
 TEST(ObsoleteRecords, ALongHistoryHasAShortEncoding) {
   ObsoleteRecords records;
   for (int64_t revision = 1; revision <= 3'000'000; ++revision) records.Add(revision, 5000);

@@ -100,7 +100,8 @@ bool SimStore::AreRecordsWithinBound(const core::Applied& applied) const {
     ++count;
     bytes += value.size() - mvcc::kSealBytes;
   }
-  return count <= sizes->count_max && bytes <= sizes->bytes_max;
+  const bool is_tight = sizes->bytes_max <= bytes + (bytes / 8) + mvcc::ObsoleteRecords::kGroupBytesMin;
+  return count <= sizes->count_max && bytes <= sizes->bytes_max && (is_tight || !applied.compacted);
 }
 
 void SimStore::Crash() {

@@ -74,7 +74,7 @@ class SimStore {
   // Operations of the largest write since the last call.
   size_t TakeLargestWrite() { return std::exchange(largest_write_, 0); }
   size_t pairs() const;
-  // Returns false if the item kMetaRecordSizes belongs to `applied`, and the records exceed it.
+  // Returns false if the item kMetaRecordSizes belongs to `applied`, and the records exceed it or stay far below it.
   bool AreRecordsWithinBound(const core::Applied& applied) const;
 
  private:
