@@ -45,7 +45,8 @@ void CheckStore(const Survey& survey, Diagnosis* diagnosis) {
         Cause::kStoreFull, "cluster",
         "refuses writes because of the alarm NOSPACE" + (quota > 0 ? ", and " + usage : ""),
         "Raise the quota with `keywayctl settings set limits.quota_bytes SIZE`, or delete keys and compact. "
-        "`keywayctl usage --by-prefix` shows whose history fills the store. " +
+        "`keywayctl usage --by-prefix` shows whose history fills the store. If the use stays high after the "
+        "compaction, run `keywayctl defrag --cluster`. " +
             last_step);
     diagnosis->Blame(Cause::kStoreFull, Promise::kRequests);
   } else if (share > kQuotaShareMax) {

@@ -43,6 +43,7 @@ void Checkpointer::OnInstall() {
   kept_.Clear();
   index_.Reset();
   sweep_.Cancel();
+  space_recovery_.CancelCompaction();
   if (sealed_.has_value()) writing_bytes_ = 0;
   sealed_.reset();
   has_written_ahead_ = false;
@@ -66,9 +67,25 @@ bool Checkpointer::StepCompaction(bool is_overdue) {
   return has_more;
 }
 
+void Checkpointer::BeginCompaction() {
+  compacting_since_ns_ = parts_.self->now_ns;
+  const uint64_t quota = parts_.self->config.quota_bytes;
+  // The alarm may be that of another member, whose store is a little larger.
+  const uint64_t full_bytes = parts_.state->upkeep.HasAlarm(KW_ALARM_NO_SPACE) ? quota / 4 * 3 : quota;
+  const bool can_reclaim = (parts_.engine->store().table->caps & KW_KV_CAP_RECLAIM) != 0;
+  if (quota != 0 && can_reclaim && live_bytes_ + unstored_bytes() >= full_bytes) {
+    space_recovery_.BeginCompaction(MeasureSizes());
+  }
+}
+
+SpaceRecovery::Sizes Checkpointer::MeasureSizes() const {
+  const std::optional<mvcc::RecordTotals> records = parts_.state->mvcc->BoundRecords();
+  return {live_bytes_ + unstored_bytes(), records.has_value() ? std::optional(records->bytes) : std::nullopt};
+}
+
 // One batch at a time: the next forms meanwhile.
 void Checkpointer::MaybeWrite(bool is_wanted) {
-  if (compacting_since_ns_ == 0 && !IsCompactionStored()) compacting_since_ns_ = parts_.self->now_ns;
+  if (compacting_since_ns_ == 0 && !IsCompactionStored()) BeginCompaction();
   parts_.self->background->SetCompacting(compacting_since_ns_ != 0);
   hold_.Update();
   if (is_writing_ || parts_.self->failed()) return;
@@ -181,6 +198,7 @@ void Checkpointer::OnWritten(const Applied& applied) {
         {{"compact_revision", applied.compact_revision}});
     const uint64_t took_ns = parts_.self->now_ns - std::exchange(compacting_since_ns_, 0);
     parts_.self->metrics.compactions.ObserveNs(took_ns * 1000);  // Its unit is the millisecond.
+    if (space_recovery_.is_compacting()) space_recovery_.EndCompaction(MeasureSizes());
   }
   on_written_();
 }

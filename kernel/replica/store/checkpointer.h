@@ -18,6 +18,7 @@
 #include "kernel/replica/store/compaction.h"
 #include "kernel/replica/store/history_hold.h"
 #include "kernel/replica/store/index_checkpoint_writer.h"
+#include "kernel/replica/store/space_recovery.h"
 #include "kernel/replica/log/kept_entries.h"
 #include "kernel/replica/log/log_lane.h"
 #include "kernel/replica/log/log_retention.h"
@@ -94,6 +95,9 @@ class Checkpointer {
   HistoryHold& hold() { return hold_; }
   const HistoryHold& hold() const { return hold_; }
 
+  SpaceRecovery& space_recovery() { return space_recovery_; }
+  const SpaceRecovery& space_recovery() const { return space_recovery_; }
+
   // Asks the engine for its size.
   void TakeStats();
   // Without the index checkpoint, which differs between members and does not count against the quota.
@@ -106,6 +110,8 @@ class Checkpointer {
     uint64_t keys = 0;
     bool has_deletes = false;
   };
+  void BeginCompaction();
+  SpaceRecovery::Sizes MeasureSizes() const;
   bool IsDue(bool is_wanted);
   void Seal();
   void Write();
@@ -120,6 +126,7 @@ class Checkpointer {
   IndexCheckpointWriter index_{parts_.self, parts_.state, parts_.compaction};
   CompactedSweep sweep_{{parts_.self->config, parts_.state, parts_.engine, parts_.compaction}};
   HistoryHold hold_{parts_.self, parts_.compaction};
+  SpaceRecovery space_recovery_;
   KeptEntries kept_;
   LogRetention retention_{parts_.self, parts_.log};
   std::optional<Batch> sealed_;  // Waits for the log.

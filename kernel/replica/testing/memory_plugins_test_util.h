@@ -64,7 +64,10 @@ class MemoryStore {
       return KW_OK;
     };
     table_.cursor_close = [](kw_plugin*, kw_kv_cursor* cursor) { delete reinterpret_cast<Cursor*>(cursor); };
-    table_.stats = [](kw_plugin*, kw_kv_stats*, kw_error*) -> int32_t { return KW_OK; };
+    table_.stats = [](kw_plugin* plugin, kw_kv_stats* out, kw_error*) -> int32_t {
+      out->live_bytes = Of(plugin)->live_bytes;
+      return KW_OK;
+    };
     table_.caps = KW_KV_CAP_RECLAIM;
     table_.reclaim = [](kw_plugin* plugin, kw_completion* completion) -> int32_t {
       Of(plugin)->reclaims.push_back(completion);
@@ -83,6 +86,7 @@ class MemoryStore {
 
   Tables tables;
   std::atomic<size_t> scanned_pairs = 0;
+  uint64_t live_bytes = 0;              // What the engine reports, whatever the tables hold.
   std::deque<kw_completion*> reclaims;  // Under way.
 
  private:

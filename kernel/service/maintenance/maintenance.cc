@@ -94,7 +94,9 @@ void Maintenance::Defragment(Answer answer) {
 }
 
 void Maintenance::MaybeBeginDefragmentation() {
-  if (defragmentation_.reclaimed != nullptr || waiting_.empty()) return;
+  SpaceRecovery& recovery = parts_.checkpointer->space_recovery();
+  if (defragmentation_.reclaimed != nullptr || (waiting_.empty() && !recovery.is_reclaim_due())) return;
+  recovery.BeginReclaim();
   const uint64_t disk_bytes = DiskBytes();
   defragmentation_ = {parts_.engine->Reclaim(), std::exchange(waiting_, {}), disk_bytes, parts_.self->now_ns};
   Set(parts_.metrics->is_defragmenting, 1);
@@ -108,6 +110,7 @@ void Maintenance::MaybeEndDefragmentation() {
   Set(parts_.metrics->is_defragmenting, 0);
   parts_.metrics->defragmentations.ObserveNs(parts_.self->now_ns - ended.since_ns);
   parts_.checkpointer->TakeStats();  // There may be room again.
+  parts_.checkpointer->space_recovery().EndReclaim();
   Log(parts_.self->logger, code == KW_OK ? KW_LOG_INFO : KW_LOG_WARN, "defragmented",
       {{"disk_bytes_before", ended.disk_bytes_before}, {"disk_bytes", DiskBytes()}, {"error", error}});
   for (Answer& answer : ended.answers) {

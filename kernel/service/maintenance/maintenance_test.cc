@@ -70,5 +70,57 @@ TEST_F(DefragmentationTest, WhoHasLeftDoesNotWaitForTheEngine) {
   EXPECT_TRUE(member_.store.reclaims.empty());
 }
 
+// The parameter says whether the engine's size follows a compaction at once.
+class FullStoreTest : public testing::TestWithParam<bool> {
+ protected:
+  static constexpr uint64_t kQuotaBytes = 100'000;
+
+  static CoreConfig MakeConfig() {
+    CoreConfig config;
+    config.quota_bytes = kQuotaBytes;
+    return config;
+  }
+  void Store() {
+    for (int round = 0; round < 5; ++round) {
+      member_.checkpointer.StepCompaction(/*is_overdue=*/true);
+      member_.checkpointer.MaybeWrite(/*is_wanted=*/true);
+      member_.Run();
+    }
+  }
+
+  ServingMember member_{{1}, 1, MakeConfig()};
+};
+
+TEST_P(FullStoreTest, ACompactionMakesRoomOnEveryEngine) {
+  member_.Lead();
+  const std::string large(kQuotaBytes / 2, 'v');
+  AskedPut first("k", large), second("k", "small");
+  for (AskedPut* put : {&first, &second}) {
+    member_.service.Submit(put->get());
+    member_.Run();
+  }
+  member_.store.live_bytes = kQuotaBytes;
+  Store();
+  ASSERT_TRUE(member_.service.admission.IsOverQuota());
+  Asked<kw_compact_request> compact(KW_REQ_COMPACT);
+  compact.request.revision = 3;
+
+  member_.service.Submit(compact.get());
+  member_.Run();
+  if (GetParam()) member_.store.live_bytes = kQuotaBytes / 2;
+  Store();
+  member_.service.maintenance.Tick();
+  member_.Run();
+
+  EXPECT_FALSE(member_.service.admission.IsOverQuota());
+  ASSERT_EQ(member_.store.reclaims.size(), GetParam() ? 0U : 1U);
+  if (GetParam()) return;
+  member_.store.EndReclaim(KW_RESOURCE_EXHAUSTED);
+  member_.service.maintenance.Tick();
+  EXPECT_TRUE(member_.service.admission.IsOverQuota());
+}
+
+INSTANTIATE_TEST_SUITE_P(Engines, FullStoreTest, testing::Bool());
+
 }  // namespace
 }  // namespace keyway::core
