@@ -203,7 +203,7 @@ TEST(Config, EncryptedUrlsNeedAnAuthSection) {
 TEST(Config, PluginsAreAskedForWhatUrlsNeed) {
   std::vector<ConfigError> errors;
   const Config config = ParseConfig(
-      "[node]\nname = \"a\"\n[cluster.members]\na = \"http://h:1\"\n"
+      "[node]\nname = \"b\"\n[cluster.members]\na = \"https://h:1\"\n"
       "b = [\"http://h:2\",\n  \"https://h:3\"]\n"
       "[transport]\nlisten_urls = [\"https://h:4\"]\n[auth]\nplugin = \"z\"\n"
       "[[api]]\nplugin = \"x\"\nlisten = [\"unixs:///s\", \"http://h:5\"]\n",
@@ -221,7 +221,7 @@ TEST(Config, PluginsAreAskedForWhatUrlsNeed) {
             "auth tls_roles peer-client :6:3: cluster.members.b: \"https://h:3\"\n"
             "auth tls_roles peer-server :8:16: transport.listen_urls: \"https://h:4\"\n"
             "auth tls_roles client-server :13:11: api.listen: \"unixs:///s\"\n"
-            "transport member_urls http://h:1 :4:5: cluster.members.a\n"
+            "transport member_urls https://h:1 :4:5: cluster.members.a\n"
             "transport member_urls http://h:2 :5:6: cluster.members.b\n"
             "transport member_urls https://h:3 :6:3: cluster.members.b\n"
             "transport listen_urls https://h:4 :8:16: transport.listen_urls\n");

@@ -82,7 +82,7 @@ void ReportWarnings(const OptionCheck& check, const Options& options, const Mate
   }
   if (maybe_peer == nullptr) return;
   if (std::ranges::none_of(roles, [](const std::string& role) { return role.starts_with("peer"); })) {
-    warn("peer_cert_file is set, but no peer URL is https://, so members are not asked for a certificate");
+    warn("peer_cert_file is set, but no peer URL of this member is https://, so members are not asked for a certificate");
   }
   if (maybe_client != nullptr && !SharedRootOf(*maybe_client, *maybe_peer).empty()) warn(kSharedCaHint);
   if (tls::HasOnlyUriNames(maybe_peer->leaf.get())) {

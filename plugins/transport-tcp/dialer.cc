@@ -27,6 +27,8 @@ constexpr uint64_t kRoundTripsMax = 3;  // Without a pong.
 constexpr int kBusyBytes = 64 << 10;    // Sent, and not acknowledged by the peer's kernel.
 constexpr uint32_t kReadEvents = EPOLLIN | EPOLLRDHUP;
 
+bool IsMeantForTls(const Url& url) { return url.text.starts_with("https://") || url.text.starts_with("unixs://"); }
+
 }  // namespace
 
 Dialer::Dialer(Io* io, std::shared_ptr<Peer> peer)
@@ -274,8 +276,11 @@ void Dialer::ReadAnswer() {
   char bytes[kHeaderBytes + kGreetingBytesMax];
   const ssize_t got = stream_->Read(bytes, sizeof(bytes));
   if (got == -EAGAIN) return;
-  if ((got == 0 || got == -ECONNRESET) && !stream_->is_tls())
-    return Fail("closed during the handshake; the member may be listening on https://");
+  if ((got == 0 || got == -ECONNRESET) && !stream_->is_tls()) {
+    return Fail(IsMeantForTls(url_)
+                    ? "closed during the handshake; the member needs TLS, and this one has no peer certificate"
+                    : "closed during the handshake; the member may be listening on https://");
+  }
   if (got <= 0) return Fail(got == 0 ? "closed without a response to the handshake" : stream_->error());
   received_.append(bytes, static_cast<size_t>(got));
   Message message;
@@ -327,6 +332,7 @@ void Dialer::GoUp(uint64_t number, uint8_t features) {
   if (!peer_->outbox.is_zstd_enabled() || peer_->id >= KW_PEER_ALIAS_MIN) compression = "none";
   io_->log().Write(KW_LOG_INFO, "peer_connected",
                    {{"peer", id_text_}, {"url", url_.text}, {"address", address_text_}, {"compression", compression}});
+  if (!url_.is_tls && IsMeantForTls(url_)) io_->NoteClearText(peer_->id);
   ReportState(KW_PEER_UP);
   SendPing();
   if (auth_generation_ != io_->tls_client().generation()) Reauthenticate();

@@ -28,6 +28,9 @@ constexpr size_t kStrangerReadBytes = 64u << 10;
 constexpr int kStrangerRecordsMax = 256;
 constexpr uint64_t kStrangerRestNs = 100'000'000;
 constexpr uint64_t kStrangerLargeNs = 5'000'000'000;
+constexpr const char* kNeedsTls =
+    "this port needs TLS from every sender that is not a member with an http:// peer URL. Give the sender a peer "
+    "certificate, and https:// URLs for the other members";
 
 }  // namespace
 
@@ -75,7 +78,8 @@ Inbound::Inbound(Io* io, std::unique_ptr<Stream> stream, std::string address, ui
       stream_(std::move(stream)),
       address_(std::move(address)),
       arrival_(arrival),
-      state_(stream_->is_tls() ? State::kTls : State::kGreeting),
+      is_tls_port_(stream_->is_tls()),
+      state_(is_tls_port_ ? State::kAccepted : State::kGreeting),
       deadline_ns_(io->loop().now_ns() + (stream_->is_tls() ? tls::kHandshakeTimeoutNs : kGreetingTimeoutNs)),
       buffer_(kGreetingBufferBytes) {
   io_->loop().NoteDeadline(deadline_ns_);
@@ -90,7 +94,7 @@ void Inbound::OnTime(uint64_t now_ns) {
     return;
   }
   if (state_ == State::kGreeted || state_ == State::kEnded) return;
-  if (now_ns >= deadline_ns_ && state_ == State::kTls) {
+  if (now_ns >= deadline_ns_ && (state_ == State::kAccepted || state_ == State::kTls)) {
     io_->NoteRefused(address_, tls::Refusal::kTimeout, "no TLS handshake in time");
     End(false, "");
   } else if (now_ns >= deadline_ns_) {
@@ -105,8 +109,14 @@ void Inbound::OnEvents(uint32_t events) {
     return End(true, "closed before the handshake");
   }
   if (rest_until_ns_ != 0) return End(true, "");  // Nothing else is asked for.
+  if (state_ == State::kAccepted) DetectProtocol();
   if (state_ == State::kTls && io_->TakeHandshakeStep()) AdvanceTls();
   if (state_ == State::kGreeting || state_ == State::kGreeted) ReadAll();
+}
+
+void Inbound::DetectProtocol() {
+  if (io_->HasClearTextPeers() && !stream_->DetectClearText()) return;
+  state_ = stream_->is_tls() ? State::kTls : State::kGreeting;
 }
 
 void Inbound::AdvanceTls() {
@@ -154,6 +164,7 @@ bool Inbound::HasName(uint64_t id, std::string* why) const {
 }
 
 void Inbound::CheckName() {
+  if (IsClearTextOnTlsPort() && !io_->MayUseClearText(peer_)) return End(false, kNeedsTls);
   std::string why;
   if (HasName(peer_, &why)) return;
   io_->NoteRefused(address_, tls::Refusal::kNameMismatch, why);
@@ -162,6 +173,7 @@ void Inbound::CheckName() {
 
 void Inbound::Believe() {
   is_believed_ = true;
+  if (IsClearTextOnTlsPort()) io_->NoteClearText(peer_);
   if (has_zstd_ && !Send(Encode(Kind::kAllowZstd, ""))) return End(false, "the sender does not read responses");
   if (rest_until_ns_ == 0) return;
   rest_until_ns_ = io_->loop().now_ns();  // What waits is read in this turn.
@@ -217,11 +229,12 @@ void Inbound::ReadStranger() {
   for (const std::string& part : parts_) frame_bytes += part.size();
   if (Parse(buffer_.bytes(), kFrameBytesMax, &next, &ignored) == ParseResult::kNeedMore)
     frame_bytes += next.bytes;
-  if (frame_bytes > kHeaderBytes + kStrangerFrameBytesMax) {
+  if (frame_bytes > kHeaderBytes + kStrangerFrameBytesMax || AwaitsBelief()) {
     const uint64_t now = io_->loop().now_ns();
     if (large_until_ns_ == 0) large_until_ns_ = now + kStrangerLargeNs;
-    if (now >= large_until_ns_) return End(false, "large frame from a sender that is not a known member");
-    return Rest(kStrangerRestNs);
+    if (now < large_until_ns_) return Rest(kStrangerRestNs);
+    return End(false, AwaitsBelief() ? "clear text from a sender that the member at its peer URL has not confirmed"
+                                     : "large frame from a sender that is not a known member");
   }
   large_until_ns_ = 0;
   size_t size;
@@ -255,7 +268,7 @@ bool Inbound::HandleMessages() {
   const std::string_view bytes = buffer_.bytes();
   size_t at = 0;
   size_t expanded_bytes = 0;
-  while (expanded_bytes < kExpandedBytesPerRead) {
+  while (expanded_bytes < kExpandedBytesPerRead && !AwaitsBelief()) {
     Message message;
     const char* error = nullptr;
     const ParseResult result =
@@ -356,6 +369,10 @@ bool Inbound::HandleHello(const Header& header, std::string_view payload) {
     return false;
   }
   const uint64_t self = io_->self_id();
+  if (IsClearTextOnTlsPort() && !io_->MayUseClearText(hello.sender)) {
+    Refuse(kNeedsTls);
+    return false;
+  }
   if (!io_->AdmitToken(hello.token)) {
     Refuse("another cluster token: the [cluster] token of the connecting node differs from that of member " +
            Hex(self));

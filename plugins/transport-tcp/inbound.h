@@ -50,7 +50,7 @@ class Inbound : public Pollable {
   void Evict() { End(false, ""); }
   // Asks the authenticator again about the certificate; ends the connection if it is refused now.
   void Reauthenticate();
-  // Ends the connection if the certificate is not one of the member that it claims to be.
+  // Ends the connection if the certificate is not one of the member that it claims to be, or if that member needs one now.
   void CheckName();
   // The peer that the sender names has said that this connection is its own.
   void Believe();
@@ -67,9 +67,13 @@ class Inbound : public Pollable {
   int fd() const { return stream_->fd(); }
 
  private:
-  enum class State { kTls, kAuthenticating, kGreeting, kGreeted, kEnded };
+  enum class State { kAccepted, kTls, kAuthenticating, kGreeting, kGreeted, kEnded };
 
+  void DetectProtocol();
   void AdvanceTls();
+  bool IsClearTextOnTlsPort() const { return is_tls_port_ && !stream_->is_tls(); }
+  // Such a sender has no certificate, so nothing of it is read until the member at its listed URL has vouched for it.
+  bool AwaitsBelief() const { return IsClearTextOnTlsPort() && is_greeted() && !is_believed_ && io_->self_id() != 0; }
   bool HasName(uint64_t id, std::string* why) const;
   void ReadAll();
   void ReadStranger();
@@ -91,6 +95,7 @@ class Inbound : public Pollable {
   const std::unique_ptr<Stream> stream_;
   const std::string address_;
   const uint64_t arrival_;
+  const bool is_tls_port_;
   State state_;
   uint64_t deadline_ns_;
   // Of a sender that is no peer: when it is read again (0: when something comes), and until when a frame that

@@ -20,6 +20,11 @@
 #include "tls_socket/tls_socket.h"
 
 namespace keyway::transport_tcp {
+namespace {
+
+bool HasClearTextUrl(const std::vector<Url>& urls) { return !std::ranges::all_of(urls, &Url::is_tls); }
+
+}  // namespace
 
 Io::Io(const kw_host* host, const kw_clock* clock, const Options& options)
     : host_(host),
@@ -172,7 +177,12 @@ void Io::ApplyPeers(Plan plan) {
     if (listener->is_tls() && !expected_.has_value()) listener->Start();
   }
   expected_ = std::move(plan.expected);
+  const bool lacks_certificates = LacksCertificates();
   for (auto& planned : plan.peers) {
+    // A member that has both kinds of URL is dialed at the one that is meant for clear text.
+    if (lacks_certificates && !HasClearTextUrl(planned.urls)) {
+      for (Url& url : planned.urls) url.is_tls = false;
+    }
     auto& dialers = dialers_[planned.peer->id];
     if (is_renamed) dialers.Each([](Dialer& dialer) { dialer.Restart(); });
     for (const Url& url : planned.urls) uses_tls_ |= url.is_tls;
@@ -186,6 +196,32 @@ void Io::ApplyPeers(Plan plan) {
     Inbound* inbound = (it++)->first;
     if (inbound->is_greeted()) inbound->CheckName();
   }
+}
+
+// A member that has ever had certificates, or that has a TLS port, never falls back to clear text.
+bool Io::LacksCertificates() const {
+  const auto is_tls = [](const std::unique_ptr<Listener>& listener) { return listener->is_tls(); };
+  std::string ignored;
+  return tls_client_.generation() == 0 && std::ranges::none_of(listeners_, is_tls) &&
+         !tls_client_.HasMaterial(&ignored);
+}
+
+bool Io::MayUseClearText(uint64_t sender) const {
+  if (const auto dialer = dialers_.find(sender); dialer != dialers_.end()) {
+    return sender < KW_PEER_ALIAS_MIN && HasClearTextUrl(dialer->second.urls());
+  }
+  return self_id_ == 0 && expected_.has_value() && HasClearTextUrl(*expected_);
+}
+
+bool Io::HasClearTextPeers() const {
+  return MayUseClearText(0) ||
+         std::ranges::any_of(dialers_, [this](const auto& item) { return MayUseClearText(item.first); });
+}
+
+void Io::NoteClearText(uint64_t peer) const {
+  log_.Write(KW_LOG_WARN, "peer_not_encrypted",
+             {{"peer", Hex(peer)},
+              {"remedy", "give every member a peer certificate, and an https:// URL with `keywayctl member update`"}});
 }
 
 void Io::OnTime() {

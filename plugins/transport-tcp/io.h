@@ -85,8 +85,6 @@ class Io {
   void Stop();
   // [core] The newest post counts.
   void PostPeers(Plan plan);
-  // Any thread. Whether this side has certificates for https://.
-  bool HasTls(std::string* error) const { return tls_client_.HasMaterial(error); }
 
   // All below is [io].
   Loop& loop() { return loop_; }
@@ -103,6 +101,12 @@ class Io {
   tls::Role& tls_client() { return tls_client_; }
   tls::Role& tls_server() { return tls_server_; }
   int dead_after_ms() const;
+
+  // Members move to or from TLS one at a time. A member without certificates dials every URL in clear text, and a TLS port
+  // accepts that from a member that is listed with an http:// URL, to which it sends all data in clear text anyway.
+  bool MayUseClearText(uint64_t sender) const;
+  bool HasClearTextPeers() const;
+  void NoteClearText(uint64_t peer) const;
 
   void OnAccepted(int fd, bool is_tls);
   // Whether `dialer` tries new URLs of a peer while the connection to an old one works.
@@ -140,6 +144,7 @@ class Io {
   void ThreadMain();
   void TakePosts();
   void ApplyPeers(Plan plan);
+  bool LacksCertificates() const;
   void OnTime();
   void MakeMetrics();
   void RefreshTls(uint64_t now_ns);

@@ -17,6 +17,7 @@
 #include <utility>
 
 #include "tls_socket/tls_socket.h"
+#include "wire.h"
 
 namespace keyway::transport_tcp {
 namespace {
@@ -37,6 +38,13 @@ Stream::Stream(int fd, tls::SessionPtr maybe_ssl) : fd_(fd), ssl_(std::move(mayb
 }
 
 Stream::~Stream() { close(fd_); }
+
+bool Stream::DetectClearText() {
+  char first = 0;
+  const ssize_t got = recv(fd_, &first, 1, MSG_PEEK);
+  if (got == 1 && first == static_cast<char>(kMagic & 0xff)) ssl_.reset();
+  return got >= 0 || (errno != EAGAIN && errno != EINTR);
+}
 
 int Stream::Handshake() {
   if (ssl_ == nullptr) return 0;

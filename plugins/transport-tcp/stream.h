@@ -29,6 +29,9 @@ class Stream {
   bool is_tls() const { return ssl_ != nullptr; }
   SSL* maybe_ssl() const { return ssl_.get(); }
 
+  // Before the TLS handshake: switches to clear text if the other end has begun with this protocol's own handshake.
+  // Returns false while nothing has arrived.
+  bool DetectClearText();
   // 0 when the connection can carry messages, -EAGAIN while it cannot (see wants_write), else -errno.
   int Handshake();
   bool wants_write() const { return wants_write_; }
@@ -53,7 +56,7 @@ class Stream {
   ssize_t WriteTls(const iovec* pieces, int count);
 
   const int fd_;
-  const tls::SessionPtr ssl_;
+  tls::SessionPtr ssl_;
   bool wants_write_ = false;
   bool reads_ahead_ = false;
   std::string error_;

@@ -343,5 +343,46 @@ TEST(Tls, HttpOnOneSideAndHttpsOnTheOtherIsTold) {
   EXPECT_TRUE(encrypted.host().WaitForLog("reason=not_tls"));
 }
 
+class ClearTextOnATlsPort : public ::testing::Test {
+ protected:
+  Certificate authority_{"authority"};
+  Certificate node_{"node.example", &authority_};
+  Identity identity_{node_, authority_};
+  Member plain_{1, LocalUrl(FreePort())};
+  Member encrypted_{2, TlsUrl(), "token", identity_.table()};
+};
+
+TEST_F(ClearTextOnATlsPort, WorksUntilTheMemberIsListedWithHttps) {
+  plain_.SetPeers({{2, {encrypted_.url()}}});
+  encrypted_.SetPeers({{1, {plain_.url()}}});
+  ASSERT_TRUE(plain_.sink().WaitForState(2, KW_PEER_UP));
+  ASSERT_TRUE(plain_.Send(2, std::string(1 << 20, 'k')));
+  EXPECT_TRUE(encrypted_.sink().WaitForFrames(1));
+  EXPECT_TRUE(plain_.host().WaitForLog("peer_not_encrypted"));
+  EXPECT_TRUE(encrypted_.host().WaitForLog("peer_not_encrypted"));
+
+  encrypted_.SetPeers({{1, {"https" + plain_.url().substr(4)}}});
+
+  EXPECT_TRUE(plain_.host().WaitForLog("the member needs TLS, and this one has no peer certificate"));
+}
+
+TEST_F(ClearTextOnATlsPort, IsRefusedFromASenderThatIsNotListedWithHttp) {
+  encrypted_.SetPeers({{1, {TlsUrl()}}, {3, {LocalUrl(FreePort())}}});
+
+  plain_.SetPeers({{2, {encrypted_.url()}}});
+
+  EXPECT_TRUE(plain_.host().WaitForLog("refused: this port needs TLS"));
+}
+
+TEST_F(ClearTextOnATlsPort, IsNotReadFromASenderAtAnotherAddress) {
+  encrypted_.SetPeers({{1, {LocalUrl(FreePort())}}});
+  plain_.SetPeers({{2, {encrypted_.url()}}});
+  ASSERT_TRUE(plain_.sink().WaitForState(2, KW_PEER_UP));
+
+  ASSERT_TRUE(plain_.Send(2, "forged", KW_LANE_CONTROL));
+
+  EXPECT_FALSE(encrypted_.sink().WaitForFrames(1, 500));
+}
+
 }  // namespace
 }  // namespace keyway::transport_tcp

@@ -62,9 +62,8 @@ std::shared_ptr<Peer> Transport::NewPeer(uint64_t id) const {
 int32_t Transport::CheckUrl(const char* text, kw_error* error) {
   Url url;
   std::string fault;
-  if (!ParseUrl(text, &url, &fault)) return Fail(error, KW_INVALID_ARGUMENT, fault);
-  if (!url.is_tls || (io_ != nullptr && io_->HasTls(&fault))) return KW_OK;
-  return Fail(error, KW_INVALID_ARGUMENT, "URL \"", url.text.substr(0, 128), "\": ", fault);
+  // An https:// URL needs no certificates here. See Io::MayUseClearText().
+  return ParseUrl(text, &url, &fault) ? KW_OK : Fail(error, KW_INVALID_ARGUMENT, fault);
 }
 
 int32_t Transport::SetPeers(uint64_t self_id, const kw_peer* peers, size_t peer_count, kw_error* error) {

@@ -189,8 +189,8 @@ TEST(Transport, SaysWhichUrlItCannotUseAndWhy) {
     EXPECT_EQ(check(url), KW_OK) << error.text;
   }
   for (const char* url :
-       {"", "x", "unixs://x", "unix://", "http://:7", "http://host", "http://host:0", "http://host:70000",
-        "http://[::1:2380", "ftp://host:1", "https://10.0.0.1:2380"}) {  // There are no certificates.
+       {"", "x", "unixs://", "unix://", "http://:7", "http://host", "http://host:0", "http://host:70000",
+        "http://[::1:2380", "ftp://host:1", "https://:2380"}) {
     EXPECT_EQ(check(url), KW_INVALID_ARGUMENT) << url;
     EXPECT_EQ(std::string(error.text).find("URL \"" + std::string(url) + "\": "), 0u) << error.text;
   }

@@ -19,7 +19,7 @@ struct Draft {
   Failure failure = {};
   std::string name = {};  // Of this member.
   // Where the node listens and is reached, for who needs certificates for it.
-  std::vector<std::string> client_urls = {}, own_peer_urls = {}, all_peer_urls = {};
+  std::vector<std::string> client_urls = {}, own_peer_urls = {};
 
   // "--name" or what else set the flag; empty: nothing did.
   std::string Source(std::string_view flag) const {

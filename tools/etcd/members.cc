@@ -224,7 +224,6 @@ void TakeMembers(Draft* draft, const Outside& outside) {
   }
   for (const Member& member : members) {
     draft->toml.Set("cluster.members", member.name, Quoted(member.urls), source);
-    draft->all_peer_urls.insert(draft->all_peer_urls.end(), member.urls.begin(), member.urls.end());
   }
   draft->SetList("transport", "listen_urls", "listen-peer-urls");
   TakeToken(draft, history);

@@ -261,6 +261,7 @@ def test_a_peer_url_may_have_a_trailing_dot_and_capitals(make_cluster, ca):
         ([], "member", False),
         (["subjectAltName=IP:10.9.9.9"], "address", False),
         (["subjectAltName=IP:10.9.9.9"], "off", True),
+        (["subjectAltName=IP:10.9.9.9"], "outbound", True),
     ],
 )
 def test_a_separate_certificate_for_dialing(make_cluster, ca, transport, names, check, is_accepted):
@@ -298,6 +299,7 @@ def test_members_with_only_a_uri_san_connect_without_the_name_check(make_cluster
     ("name", "names", "check", "is_trusted", "reason"),
     [
         ("keyway", "", "address", True, "mismatch"),
+        ("keyway", "", "outbound", True, "mismatch"),
         ("keyway", ",IP:10.9.9.9", "off", True, "mismatch"),
         ("keyway/other", "", "off", True, "peer_allowed_hostnames"),
         ("keyway", "", "off", False, "unknown_ca"),
@@ -381,6 +383,33 @@ def test_a_running_cluster_moves_from_plain_peers_to_tls(make_cluster, ca, trans
 
     listed = cluster.one.client.Cluster.MemberList(rpc.MemberListRequest()).members
     assert sorted(url for member in listed for url in member.peerURLs) == sorted(members.values())
+    cluster.hashes_agree()
+
+
+@pytest.mark.slow
+def test_members_turn_peer_tls_on_and_off_one_at_a_time(make_cluster, ca):
+    """As under Canonical's charm, a member has its certificate only while its own URL is https://."""
+    options = peer_options(ca, issue(ca, "/CN=member", LOOPBACK))
+    cluster = make_cluster(3, start=False, tls="0")
+    members = {node.name: node.peer_url for node in cluster}
+    for node in cluster:
+        configure(node, members)
+    cluster.start()
+
+    nodes = list(cluster)
+    for scheme, settings in (("https:", {"auth": options}), ("http:", {})):
+        for node, other in zip(nodes, [*nodes[1:], nodes[0]], strict=True):
+            cluster.move_leader(other)
+            members[node.name] = node.peer_url.replace("http:", scheme)
+            update = rpc.MemberUpdateRequest(ID=cluster.member_id(node), peerURLs=[members[node.name]])
+            other.client.Cluster.MemberUpdate(update)
+            assert node.stop() == 0
+            configure(node, members, **settings).start()
+            for each in nodes:
+                each.client.put(each.name.encode(), scheme.encode())
+        listed = cluster.one.client.Cluster.MemberList(rpc.MemberListRequest()).members
+        assert sorted(url for member in listed for url in member.peerURLs) == sorted(members.values())
+    assert all("peer_not_encrypted" in node.log() for node in nodes)
     cluster.hashes_agree()
 
 

@@ -29,12 +29,13 @@ def test_member_at_a_url_that_the_transport_refuses_is_not_added(make_cluster):
 
 
 @pytest.mark.parametrize("transport", ["tcp", pytest.param("grpc", marks=pytest.mark.slow)])
-def test_https_url_without_certificates_is_accepted_only_beside_a_usable_url(make_cluster, transport):
+def test_https_url_is_accepted_beside_a_usable_url_before_there_are_certificates(make_cluster, transport):
     """Kubermatic adds the https:// URL first, and the certificates afterwards."""
     cluster = make_cluster(2, transport=transport, tls="0")
     leader, follower = cluster.leader_first()
     member_id, tls_url = cluster.member_id(follower), f"https://127.0.0.1:{free_port()}"
-    for urls in ([tls_url], [follower.peer_url, "https://:7"]):
+    # Only transport-tcp reaches a member with TLS from one without.
+    for urls in ([follower.peer_url, "https://:7"], *([[tls_url]] if transport == "grpc" else [])):
         with pytest.raises(grpc.RpcError, match="given member URLs are invalid"):
             leader.client.Cluster.MemberUpdate(rpc.MemberUpdateRequest(ID=member_id, peerURLs=urls))
 
