@@ -100,6 +100,26 @@ void Dialer::Advance() {
 }
 
 bool Dialer::StartUrl() {
+  pin_ = std::make_shared<CertificatePin>();
+  return OpenControl();
+}
+
+void Dialer::ApproveCertificate(PeerChain candidate) {
+  CloseChannel();
+  chain_ = std::move(candidate);
+  address_ = url_.ListenAddress();
+  state_ = State::kAuthenticating;
+  SetDeadline(kGreetingTimeoutNs);
+  const uint64_t ticket = io_->Authenticate(chain_, address_, [this](std::string, const std::string& error) {
+    auth_ticket_ = 0;
+    if (!error.empty()) return Fail(error);
+    pin_->Approve(chain_);
+    if (!OpenControl()) Fail(failure_);
+  });
+  if (ticket != 0) auth_ticket_ = ticket;
+}
+
+bool Dialer::OpenControl() {
   if (!OpenChannel(KW_LANE_CONTROL, url_.Target())) return false;
   if (url_.is_tls) io_->WatchTls();
   chain_ = PeerChain();
@@ -131,7 +151,7 @@ bool Dialer::OpenChannel(uint32_t lane, const std::string& target) {
   const grpc_channel_args list = {args.size(), args.data()};
   grpc_channel_credentials* credentials =
       url_.is_tls ? io_->tls_client().NewChannelCredentials(FindCertificateHost(url_),
-                                                            io_->options().peer_name_check, &failure_)
+                                                            io_->options().peer_name_check, pin_, &failure_)
                   : grpc_insecure_credentials_create();
   if (credentials == nullptr) return false;
   channels_[lane] = grpc_channel_create(target.c_str(), credentials, &list);
@@ -164,16 +184,13 @@ void Dialer::OnOpened(Stream* stream) {
   }
   if (acceptor == 0 && io_->IsReachedElsewhere(this))
     return Fail("a node without a member id is at this address");
-  if (stream->lane() == KW_LANE_BULK) {
-    const bool is_same = stream->AuthProperty(GRPC_X509_PEM_CERT_PROPERTY_NAME) == leaf_pem_;
-    return is_same ? GoUp() : Fail("the peer presented a different certificate on its second connection");
-  }
+  if (stream->lane() == KW_LANE_BULK) return GoUp();
   address_ = PlainAddress(stream->Peer());
   state_ = State::kAuthenticating;
   SetDeadline(kGreetingTimeoutNs);
-  leaf_pem_ = stream->AuthProperty(GRPC_X509_PEM_CERT_PROPERTY_NAME);
   if (url_.is_tls) {
-    chain_ = PeerChain(leaf_pem_, stream->AuthProperty(GRPC_X509_PEM_CERT_CHAIN_PROPERTY_NAME));
+    chain_ = PeerChain(stream->AuthProperty(GRPC_X509_PEM_CERT_PROPERTY_NAME),
+                       stream->AuthProperty(GRPC_X509_PEM_CERT_CHAIN_PROPERTY_NAME));
   }
   Authenticate();
 }
@@ -201,7 +218,7 @@ void Dialer::Authenticate() {
 }
 
 void Dialer::CheckAgain() {
-  if (!url_.is_tls || chain_.empty()) return;
+  if (!url_.is_tls || chain_.empty() || streams_[KW_LANE_CONTROL] == nullptr) return;
   const std::shared_ptr<const Material> material = io_->tls_client().current();
   const std::string refusal = CheckChain(*material, chain_, true, true);
   if (refusal.empty()) return Authenticate();
@@ -305,6 +322,7 @@ void Dialer::OnInboundGreeted() {
 }
 
 void Dialer::OnClosed(Stream*, grpc_status_code code, const std::string& text) {
+  if (PeerChain candidate = pin_->TakeCandidate(); !candidate.empty()) return ApproveCertificate(std::move(candidate));
   std::string reason;
   if (code == GRPC_STATUS_FAILED_PRECONDITION || code == GRPC_STATUS_RESOURCE_EXHAUSTED) reason = "refused: ";
   if (code == GRPC_STATUS_UNIMPLEMENTED) reason = "not a member of a Keyway cluster: ";

@@ -4,6 +4,8 @@
 //
 //   waiting -> opening (control stream) -> authenticating -> opening bulk -> up -> waiting ...
 //
+// With TLS, a first handshake only fetches the peer's certificate for the authenticator. See CertificatePin.
+//
 // One round tries every URL in turn, each on a gRPC channel of its own; gRPC resolves names and tries
 // the addresses of one. After a round without success the next one waits 50 ms, doubling up to 1 s, with
 // jitter. A lost connection is dialed again after 30 ms, if it had lasted a second; a peer that just
@@ -58,6 +60,8 @@ class Dialer : public Stream::Owner {  // [io]
 
   void Advance();
   bool StartUrl();
+  bool OpenControl();  // False: see failure_.
+  void ApproveCertificate(PeerChain candidate);
   bool OpenChannel(uint32_t lane, const std::string& target);  // False: see failure_.
   void StartStream(uint32_t lane);
   void Authenticate();
@@ -94,7 +98,7 @@ class Dialer : public Stream::Owner {  // [io]
   uint64_t session_ = 0;
   uint64_t number_ = 0;
   std::string address_;
-  std::string leaf_pem_;  // The certificate of the peer, with TLS.
+  std::shared_ptr<CertificatePin> pin_;
   PeerChain chain_;
   uint64_t auth_ticket_ = 0;
   std::string principal_;

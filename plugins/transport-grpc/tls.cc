@@ -7,6 +7,8 @@
 
 #include <grpc/support/string_util.h>
 
+#include <utility>
+
 #include "keyway/tls_role.hpp"
 
 namespace keyway::transport_grpc {
@@ -42,17 +44,21 @@ struct Verifier {
   std::shared_ptr<const Material> material;
   std::string host;
   bool allows_uri_names = false;
+  std::shared_ptr<CertificatePin> pin;
 
   static int Verify(void* self, grpc_tls_custom_verification_check_request* request,
                     grpc_tls_on_custom_verification_check_done_cb, void*, grpc_status_code* status,
                     char** reason) {
     const auto* verifier = static_cast<Verifier*>(self);
     const auto text = [](const char* pem) { return std::string_view(pem == nullptr ? "" : pem); };
-    const PeerChain peer(text(request->peer_info.peer_cert), text(request->peer_info.peer_cert_full_chain));
+    PeerChain peer(text(request->peer_info.peer_cert), text(request->peer_info.peer_cert_full_chain));
     std::string refusal = CheckChain(*verifier->material, peer, true);
     if (refusal.empty() && !peer.IsFor(verifier->host) &&
         !(verifier->allows_uri_names && tls::HasOnlyUriNames(peer.certificates.front().get()))) {
       refusal = "name_mismatch: the certificate is for " + peer.Names() + ", not for " + verifier->host;
+    }
+    if (refusal.empty() && !verifier->pin->Admit(&peer)) {
+      refusal = "the peer presented a different certificate on its second connection";
     }
     *status = refusal.empty() ? GRPC_STATUS_OK : GRPC_STATUS_UNAUTHENTICATED;
     if (!refusal.empty()) *reason = gpr_strdup(refusal.c_str());
@@ -153,6 +159,24 @@ std::string CheckChain(const Material& material, const PeerChain& peer, bool is_
   X509_NAME_oneline(X509_get_subject_name(leaf), subject, sizeof(subject));
   return std::string(tls::Name(tls::RefusalOfVerify(error))) + ": " + X509_verify_cert_error_string(error) +
          " (" + subject + ")";
+}
+
+bool CertificatePin::Admit(PeerChain* shown) {
+  const std::lock_guard lock(mutex_);
+  if (!approved_der_.empty()) return shown->LeafDer() == approved_der_;
+  candidate_ = std::move(*shown);
+  return false;
+}
+
+PeerChain CertificatePin::TakeCandidate() {
+  const std::lock_guard lock(mutex_);
+  return std::exchange(candidate_, {});
+}
+
+void CertificatePin::Approve(const PeerChain& chain) {
+  const std::lock_guard lock(mutex_);
+  approved_der_ = chain.LeafDer();
+  candidate_ = {};
 }
 
 std::shared_ptr<const Material> TlsRole::current() {
@@ -257,7 +281,7 @@ grpc_server_credentials* TlsRole::NewServerCredentials() {
 }
 
 grpc_channel_credentials* TlsRole::NewChannelCredentials(const std::string& host, tls::PeerNameCheck check,
-                                                         std::string* error) {
+                                                         std::shared_ptr<CertificatePin> pin, std::string* error) {
   std::shared_ptr<const Material> material = Refresh(error);
   if (material == nullptr) return nullptr;
   grpc_tls_credentials_options* options = grpc_tls_credentials_options_create();
@@ -265,6 +289,7 @@ grpc_channel_credentials* TlsRole::NewChannelCredentials(const std::string& host
   auto* verifier = new Verifier;
   verifier->material = std::move(material);
   verifier->host = host;
+  verifier->pin = std::move(pin);
   verifier->allows_uri_names = check == tls::PeerNameCheck::kOff;
   verifier->table.user_data = verifier;
   verifier->table.verify = &Verifier::Verify;

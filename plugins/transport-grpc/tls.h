@@ -58,6 +58,23 @@ struct PeerChain {
 // that is open the dates do not count any more: docs/adr/0009.
 std::string CheckChain(const Material& material, const PeerChain& peer, bool is_server, bool is_open = false);
 
+// The certificate of a dialed peer. gRPC sends a call's cluster token as soon as the handshake ends, so a handshake succeeds
+// only with the certificate that the authenticator has approved. Any other is kept for that question. Any thread.
+class CertificatePin {
+ public:
+  // Returns whether the handshake may succeed.
+  bool Admit(PeerChain* shown);
+  // Returns the latest certificate that was not admitted, unless one was approved already.
+  PeerChain TakeCandidate();
+  void Approve(const PeerChain& chain);
+
+ private:
+  std::mutex mutex_;
+  // Guarded by mutex_.
+  std::string approved_der_;
+  PeerChain candidate_;
+};
+
 // The material of one role. Any thread.
 class TlsRole {
  public:
@@ -74,7 +91,7 @@ class TlsRole {
   grpc_server_credentials* NewServerCredentials();
   // Credentials for a connection to `host`. NULL: `*error` says why.
   grpc_channel_credentials* NewChannelCredentials(const std::string& host, tls::PeerNameCheck check,
-                                                  std::string* error);
+                                                  std::shared_ptr<CertificatePin> pin, std::string* error);
 
  private:
   static grpc_ssl_certificate_config_reload_status Fetch(void* served,

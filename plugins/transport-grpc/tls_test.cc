@@ -217,6 +217,20 @@ TEST_F(Tls, RefusalOfTheAuthenticatorEndsTheConnection) {
   EXPECT_EQ(pair.two.sink().StateCount(1, KW_PEER_UP), 0);
 }
 
+// A call carries the cluster token. The other member would log a call with a wrong one.
+TEST_F(Tls, NoCallReachesACertificateThatTheAuthenticatorRefuses) {
+  Certificate bad("mallory", &authority);
+  Identity good(node, authority), other(bad, authority);
+  good.Refuse("mallory");
+  Member one(1, TlsUrl(), "secret", good.table()), two(2, TlsUrl(), "token", other.table());
+  two.SetPeers({});
+
+  one.SetPeers({{2, {two.url()}}});
+
+  EXPECT_TRUE(one.host().WaitForLog("not authenticated: mallory is not a member"));
+  EXPECT_FALSE(two.host().WaitForLog("another cluster token", 1));
+}
+
 // A member that is known only now was let in when it was not.
 TEST_F(Tls, DialerIsRefusedOnceItsMemberIsKnownAtAnotherHost) {
   Identity identity(node, authority);
@@ -321,6 +335,16 @@ TEST_F(Tls, MemberThatIsRefusedLaterIsClosed) {
   good.Refuse("mallory");
   EXPECT_TRUE(pair.one.sink().WaitForState(2, KW_PEER_DOWN, IsTimedRun() ? 5000 : kEventTimeoutMs));
   EXPECT_TRUE(pair.one.host().WaitForLog("not authenticated: mallory is not a member"));
+}
+
+TEST_F(Tls, AnEncryptedUrlCannotBeUsedWithoutCertificates) {
+  Member member(1, LocalUrl(FreePort()));
+  kw_error error = {};
+  error.size = sizeof(error);
+
+  for (const char* url : {"https://10.0.0.1:2380", "unixs://x"}) {
+    EXPECT_EQ(member.table()->check_url(member.plugin(), url, &error), KW_INVALID_ARGUMENT) << url;
+  }
 }
 
 TEST_F(Tls, MaterialThatCannotBeUsedIsRefusedAtTheStart) {

@@ -5,6 +5,7 @@
 
 #include "draft.h"
 #include "keyway/public_token.h"
+#include "keyway/uri_san.hpp"
 #include "keyway/url.hpp"
 
 namespace keyway::etcd_flags {
@@ -279,6 +280,19 @@ void TakePeerAutoTls(Draft* draft) {
   }
 }
 
+// etcd dials no certificate without a name for the host. Keyway does so only where the members are meant to have such
+// certificates: an allow list selects them, or this member has one itself.
+bool UsesUriNames(const Draft& draft) {
+  if (!FlagsInUse(draft, {"peer-cert-allowed-cn", "peer-cert-allowed-hostname"}).empty() ||
+      BaseUses(draft, {"peer_cert_file", "peer_allowed_cns", "peer_allowed_hostnames"})) {
+    return true;
+  }
+  const tls::BioPtr file(BIO_new_file(draft.settings.Value("peer-cert-file").c_str(), "r"));
+  const tls::X509Ptr own(file == nullptr ? nullptr : PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr));
+  ERR_clear_error();
+  return own != nullptr && tls::HasOnlyUriNames(own.get());
+}
+
 // Certificates are loaded even if no URL uses TLS yet, so that the members can move to TLS one at a time.
 bool TakePeerTls(Draft* draft) {
   const bool listens_with_tls = HasTls(draft->settings.List("listen-peer-urls"));
@@ -295,13 +309,13 @@ bool TakePeerTls(Draft* draft) {
   } else if (draft->settings.IsOn("peer-auto-tls")) {
     TakePeerAutoTls(draft);
   } else {
-    if (listens_with_tls || HasTls(draft->all_peer_urls)) {
+    if (listens_with_tls || HasTls(draft->own_peer_urls)) {
       draft->Fail("a peer URL uses TLS: set --peer-cert-file and --peer-key-file, or --peer-auto-tls");
     }
     return false;
   }
   if (draft->settings.IsOn("peer-skip-client-san-verification")) {
-    draft->toml.Set("transport", "peer_name_check", Quoted("off"),
+    draft->toml.Set("transport", "peer_name_check", Quoted(UsesUriNames(*draft) ? "off" : "outbound"),
                     draft->Source("peer-skip-client-san-verification"));
   }
   return true;

@@ -614,15 +614,17 @@ inline void ExpectHost(SSL* ssl, const std::string& host) {
 }
 
 // How a transport checks the SANs of a member that dials it: the option `peer_name_check`.
-enum class PeerNameCheck : uint8_t { kMember, kAddress, kOff };
+enum class PeerNameCheck : uint8_t { kMember, kAddress, kOff, kOutbound };
 
 inline constexpr kw_config_field kPeerNameCheckField = {
-    "peer_name_check", "enum(member|address|off)", "member",
+    "peer_name_check", "enum(member|address|outbound|off)", "member",
     "SANs that the certificate of a dialing member needs. member: a host of its peer URLs. address: that, "
     "its source "
-    "IP address, or no DNS or IP SAN at all, as in etcd. off: any."};
+    "IP address, or no DNS or IP SAN at all, as in etcd. outbound: any. off: any, and a member that is dialed may "
+    "have only URI SANs."};
 
 inline PeerNameCheck ParsePeerNameCheck(std::string_view text) {
+  if (text == "outbound") return PeerNameCheck::kOutbound;
   return text == "off"       ? PeerNameCheck::kOff
          : text == "address" ? PeerNameCheck::kAddress
                              : PeerNameCheck::kMember;
@@ -630,7 +632,7 @@ inline PeerNameCheck ParsePeerNameCheck(std::string_view text) {
 
 // Returns whether a member that dials from `address` ("10.0.0.1:40312") needs no SAN for a host of its peer URLs.
 inline bool IsExemptFromNameCheck(PeerNameCheck check, X509* certificate, std::string_view address) {
-  if (check != PeerNameCheck::kAddress) return check == PeerNameCheck::kOff;
+  if (check != PeerNameCheck::kAddress) return check != PeerNameCheck::kMember;
   const auto any = [](std::string_view) { return true; };
   if (!AnyAlternativeName(certificate, GEN_DNS, any) && !AnyAlternativeName(certificate, GEN_IPADD, any))
     return true;
