@@ -64,7 +64,8 @@ constexpr kw_config_field kRaftFields[] = {
     {"heartbeat_interval", "duration(1..10000)", "100ms", "Time between the leader's heartbeats."},
     {"election_timeout", "duration(10..50000)", "1000ms",
      "Time without a heartbeat after which a follower starts an election. At least five heartbeat "
-     "intervals."},
+     "intervals. A leader that does not even answer pings, such as a paused one, is replaced after a quarter of it, "
+     "or 250 ms if that is longer."},
     {"log_entries_kept", "int(0..100000000)", "5000",
      "Raft log entries that are always kept for lagging followers."},
     {"log_retention_bytes", "bytes(0..1024TiB)", "4GiB",
@@ -535,7 +536,11 @@ class Checker {
         continue;
       const std::string label = section.label + "." + value.key;
       for (size_t i = 0; i < value.places.size(); ++i) {
-        CheckUrl(option, label, is_string ? value.text : value.elements[i], value.places[i]);
+        const std::string& url = is_string ? value.text : value.elements[i];
+        CheckUrl(option, label, url, value.places[i]);
+        // Other members may have moved to TLS before this one. The transport decides whether it can reach them.
+        const bool is_own = option.key != "members" || value.path.back() == config_.name;
+        if (is_own) CheckCertificates(option, label, url, value.places[i]);
       }
     }
   }
@@ -552,7 +557,12 @@ class Checker {
     }
     if (option.demand != nullptr)
       Ask("transport", {is_dialed ? option.demand : "listen_urls", url, label, place});
+  }
+
+  void CheckCertificates(const UrlOption& option, const std::string& label, const std::string& url,
+                         SourcePlace place) {
     if (!url.starts_with("https://") && !url.starts_with("unixs://")) return;
+    const std::string quoted = QuoteToml(url);
     if (Section("auth") != nullptr) {
       return Ask("auth", {"tls_roles", option.tls_role, label + ": " + quoted, place});
     }

@@ -226,7 +226,10 @@ void Raft::OnPeerDown(NodeId peer) {
     return;
   }
   // Two rivals settle who goes first (SettleRivalry()); more of them could split the votes.
-  if (peer != 0 && peer == leader_) ForgetLeader(configuration_.voters.size() <= 3);
+  // A transport closes a silent connection after a fixed time, which must not shorten the limit for a silent leader.
+  if (peer != 0 && peer == leader_ && (!leader_is_silent_ || election_elapsed_ >= options_.election_ticks / 4)) {
+    ForgetLeader(configuration_.voters.size() <= 3);
+  }
 }
 
 void Raft::OnPeerSilent(NodeId peer) {
@@ -236,8 +239,10 @@ void Raft::OnPeerSilent(NodeId peer) {
   LeaveSilentLeader();
 }
 
+// An operator whose machines pause raises the election timeout, so the limit is a quarter of it.
 void Raft::LeaveSilentLeader() {
-  if (leader_is_silent_ && election_elapsed_ >= 2 * options_.heartbeat_ticks) ForgetLeader(true);
+  const uint32_t limit = std::max(2 * options_.heartbeat_ticks, options_.election_ticks / 4);
+  if (leader_is_silent_ && election_elapsed_ >= limit) ForgetLeader(true);
 }
 
 // Ends the lease and stands for election: at once, or after a short random delay, since others notice the same at

@@ -414,6 +414,21 @@ TEST(RaftPreVote, FrozenLeaderIsReplacedWithinTicks) {
   }
 }
 
+TEST(RaftPreVote, TheLimitForASilentLeaderFollowsTheElectionTimeout) {
+  InitialState state;
+  state.configuration.voters = {1, 2, 3};
+  Raft raft({.id = 1, .election_ticks = 100}, std::move(state));
+  raft.Step({.kind = MessageKind::kHeartbeat, .from = 2, .to = 1, .term = 1});
+  raft.OnPeerSilent(2);
+
+  for (int tick = 0; tick < 24; ++tick) raft.Tick();
+  raft.OnPeerDown(2);  // The transport has given up the silent connection.
+  EXPECT_EQ(raft.leader(), 2u);
+
+  raft.Tick();
+  EXPECT_EQ(raft.role(), Role::kPreCandidate);
+}
+
 // Its core is busy, or one of the others hears nothing of it.
 TEST(RaftPreVote, LeaderThatIsSilentForOneOnlyStays) {
   Cluster cluster({.voters = 3});

@@ -70,6 +70,22 @@ TEST(Pulse, LongRoundTripsAreNoSilence) {
   EXPECT_EQ(SilentAt(&pulse, 5000, 9000, 200), 5600u);
 }
 
+TEST(Pulse, OnlyRoundTripsThatStayLongRaiseTheLimit) {
+  Pulse pulse;
+  uint64_t now_ms = 0;
+  const auto measure_limit_ms = [&](uint64_t round_trip_ms) {
+    now_ms += 5000;
+    pulse.Heard(now_ms * kMs);
+    return SilentAt(&pulse, now_ms, now_ms + 4000, round_trip_ms) - now_ms;
+  };
+
+  EXPECT_EQ(measure_limit_ms(1), 250u);
+  EXPECT_EQ(measure_limit_ms(450), 250u);
+  EXPECT_EQ(measure_limit_ms(300), 250u);
+  EXPECT_EQ(measure_limit_ms(310), 900u);
+  EXPECT_EQ(measure_limit_ms(2), 250u);
+}
+
 // TCP sends a lost packet again after 0.2 to 0.8 s, and all waits behind it.
 TEST(Pulse, SilenceOnABusyLinkLastsLonger) {
   Pulse pulse;

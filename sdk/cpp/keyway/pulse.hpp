@@ -14,6 +14,7 @@
 #pragma once
 
 #include <algorithm>
+#include <array>
 #include <cstdint>
 
 namespace keyway {
@@ -48,7 +49,7 @@ class Pulse {
     Beat beat;
     const uint64_t quiet_ns = now_ns - std::min(now_ns, heard_ns_);
     const bool was_silent = is_silent_;
-    const uint64_t silent_ns = std::max(is_link_busy ? kBusySilentNs : kSilentNs, 3 * round_trip_ns);
+    const uint64_t silent_ns = std::max(is_link_busy ? kBusySilentNs : kSilentNs, 3 * FilterRoundTrip(round_trip_ns));
     is_silent_ = is_silent_ || (asked_ >= kAskedMin && quiet_ns >= silent_ns);
     beat.is_silent = is_silent_ && !was_silent;
     const uint64_t wait_ns = quiet_ns < quiet_ns_min_ ? interval_ns : kAskAgainNs;
@@ -64,6 +65,14 @@ class Pulse {
   }
 
  private:
+  // Returns the lowest of the last few measurements, so that one late ping does not delay a failover.
+  uint64_t FilterRoundTrip(uint64_t latest_ns) {
+    if (round_trips_ns_[0] == 0) round_trips_ns_.fill(latest_ns);
+    if (latest_ns != round_trips_ns_[0]) round_trips_ns_ = {latest_ns, round_trips_ns_[0], round_trips_ns_[1]};
+    return *std::min_element(round_trips_ns_.begin(), round_trips_ns_.end());
+  }
+
+  std::array<uint64_t, 3> round_trips_ns_ = {};  // The latest is first.
   uint64_t heard_ns_ = 0, asked_ns_ = 0, quiet_ns_min_ = kQuietNs;
   int asked_ = 0;  // Since it was heard.
   bool is_silent_ = false;
