@@ -79,7 +79,7 @@ keyway_test(NAME host_test
           admission/ranking_test.cc memory/memory_policy_test.cc live/live_options_test.cc
           live/plugin_updates_test.cc policy/auto_compaction_test.cc policy/autopilot_test.cc policy/key_search_test.cc
           policy/change_warnings_test.cc policy/slow_leader_test.cc policy/space_guard_test.cc
-          reports/inventory_json_test.cc reports/presentation_test.cc system/daemon_test.cc system/log_outputs_test.cc
+          reports/inventory_json_test.cc reports/presentation_test.cc reports/member_reports_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
           telemetry/directory_probe_test.cc restart/restart_schedule_test.cc member/wakeup_probe_test.cc
           ../kernel/api/kernel_test.cc

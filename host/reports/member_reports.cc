@@ -10,6 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "host/admission/stand_in_requests.h"
+#include "kernel/base/caller.h"
 #include "keyway/features.h"
 #include "keyway/member_queries.h"
 #include "limits/rule.h"
@@ -60,26 +61,39 @@ void MemberReports::StartTimes(Answer answer) {
              (request.req.flags & KW_REQ_SERIALIZABLE) != 0);
 }
 
-void MemberReports::SendQuery(uint64_t member, uint64_t id, bool is_for_admin, std::string_view query) const {
+// A member that cannot know the caller's rights yet still reports its condition, which the sender has authorized.
+MemberReports::Rights MemberReports::FindRights(const kw_caller& caller) const {
+  const KernelView& kernel = *parts_.kernel;
+  if (caller.kind == KW_CALLER_INTERNAL) return Rights::kAdminView;
+  if (kernel.WithholdsReports() || auth::IsTokenAhead(kernel.users(), caller)) return Rights::kPlainView;
+  if (!kernel.users().is_enabled()) return Rights::kAdminView;
+  const auth::Access access = kernel.GetAccess(caller);
+  if (access({.right = auth::Right::kRoot}).ok()) return Rights::kAdminView;
+  return access({.right = auth::Right::kSomebody}).ok() ? Rights::kPlainView : Rights::kNone;
+}
+
+void MemberReports::SendQuery(uint64_t member, uint64_t id, const kw_caller& caller, bool is_for_admin,
+                              std::string_view query) const {
   std::string body;
   PutFixed64(&body, id);
   body.push_back(is_for_admin ? 1 : 0);
   PutBytes(&body, query);
+  PutCaller(caller, &body);
   parts_.kernel->SendPeerQuery(member, body);
 }
 
 void MemberReports::AskWhetherPartial(uint64_t member) const {
   if (parts_.kernel->members().IsActive(kFeatureMemberReports))
-    SendQuery(member, kPartialQueryId, false, kPartialQuery);
+    SendQuery(member, kPartialQueryId, {.kind = KW_CALLER_INTERNAL}, false, kPartialQuery);
 }
 
 void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is_local, uint64_t spared) {
   if (!is_local && queries_.size() >= kReportQueriesMax)
     return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
   const KernelView& kernel = *parts_.kernel;
-  const bool is_admin = (answer.request().flags & admission::kPlainViewFlag) == 0 &&
-                        (!kernel.users().is_enabled() ||
-                         kernel.GetAccess(answer.request().caller)({.right = auth::Right::kRoot}).ok());
+  const kw_caller caller = answer.request().caller;
+  const bool is_admin =
+      (answer.request().flags & admission::kPlainViewFlag) == 0 && FindRights(caller) == Rights::kAdminView;
   // An answer to an earlier process of this member must not match.
   const uint64_t id = (kernel.start_id() << 16) + ++query_count_;
   const uint64_t own_id = kernel.identity().member_id;
@@ -93,7 +107,7 @@ void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is
   for (const auto& [member_id, member] : kernel.members().members()) {
     if (member_id == own_id || !query.asks_peers) continue;
     query.reports[member_id];
-    SendQuery(member_id, id, is_admin, prefixes);
+    SendQuery(member_id, id, caller, is_admin, prefixes);
   }
   AnswerQuery(is_admin, prefixes, spared,
               [this, id, own_id](std::string report) { AddReport(id, own_id, std::move(report)); });
@@ -101,9 +115,16 @@ void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is
 
 void MemberReports::OnQuery(uint64_t from, Reader* reader) {
   const uint64_t id = reader->Fixed64();
-  const bool is_for_admin = reader->Byte() != 0;
+  bool is_for_admin = reader->Byte() != 0;
   const std::string_view prefixes = reader->Bytes();
   if (!reader->ok() || prefixes.size() > kReportPrefixBytesMax) return;
+  if (!reader->empty()) {
+    uint8_t version = 0;
+    kw_caller caller = {};
+    const Rights rights = ReadCaller(reader, &version, &caller) ? FindRights(caller) : Rights::kNone;
+    if (rights == Rights::kNone) return;
+    is_for_admin = is_for_admin && rights == Rights::kAdminView;
+  }
   AnswerQuery(is_for_admin, prefixes, 0, [this, from, id](const std::string& report) {
     std::string body;
     PutFixed64(&body, id);
@@ -126,8 +147,8 @@ std::function<std::string()> MemberReports::BeginAnswer(bool is_for_admin, std::
     return [recorder = parts_.recorder, asked = std::string(query.substr(kRecordQuery.size())),
             is_for_admin] { return std::string(kRecordAnswer) + recorder->Query(asked, is_for_admin); };
   }
-  if (const size_t space = query.find(' ');
-      is_for_admin && query.starts_with(kCloseQuery) && space != query.npos) {
+  if (const size_t space = query.find(' '); query.starts_with(kCloseQuery) && space != query.npos) {
+    if (!is_for_admin) return [] { return std::string(R"({"is_denied":true})"); };
     return [connections = parts_.connections, user = std::string(query.substr(space + 1)),
             address = std::string(query.substr(0, space).substr(kCloseQuery.size())), spared] {
       const std::optional<int64_t> count = connections->Close(user, address, spared);

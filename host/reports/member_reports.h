@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // MemberReports answers KW_REQ_INSPECT_CLUSTER. It asks every member for a report over the peer transport, so it needs
-// no leader, no client URL and no credentials of its own. The member that received the request authorizes it.
+// no leader, no client URL and no credentials of its own. Each member authorizes the caller by its own users, because the
+// member that received the request may lag.
 //
-//   kReportQuery:  u64 query id | u8 is for an administrator | bytes query, as in keyway/member_queries.h
+//   kReportQuery:  u64 query id | u8 asks for the administrator's view | bytes query, as in keyway/member_queries.h |
+//                  the caller, as in kernel/base/caller.h
 //   kReportAnswer: u64 query id | bytes report, which only API plugins interpret
+//
+// Releases before 0.8 neither send nor read the caller, so the sender asks for the administrator's view only if it grants it.
 //
 // KW_REQ_REVISION_TIMES travels in the same frames, and the TimeKeeper interprets it. An older member answers it with an
 // ordinary report, which is ignored.
@@ -68,7 +72,11 @@ class MemberReports {
     std::map<uint64_t, std::string> reports;  // By member. A report is empty until it arrives.
   };
 
-  void SendQuery(uint64_t member, uint64_t id, bool is_for_admin, std::string_view query) const;
+  enum class Rights : uint8_t { kNone, kPlainView, kAdminView };
+
+  [[nodiscard]] Rights FindRights(const kw_caller& caller) const;
+  void SendQuery(uint64_t member, uint64_t id, const kw_caller& caller, bool is_for_admin,
+                 std::string_view query) const;
   // `spared` is that of kw_close_request.
   void StartQuery(Answer answer, std::string_view prefixes, bool is_local, uint64_t spared = 0);
   // Calls `then` with this member's answer to the query, unless too many reports are being built.

@@ -157,6 +157,8 @@ void TellCloseConnections(const Call& call, keywaypb::CloseConnectionsResponse* 
         nlohmann::json::parse(View(reply.reports[i].json), nullptr, /*allow_exceptions=*/false);
     if (report.contains("closed") && report.at("closed").is_number_unsigned()) {
       member->set_closed_connections(report.at("closed").get<uint64_t>());
+    } else if (report.contains("is_denied")) {
+      member->set_error(kDeniedByMember);
     } else {
       member->set_error(report.contains("is_unfinished")
                             ? "it was too busy to close them in time, and will do so later"

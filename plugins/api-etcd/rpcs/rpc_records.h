@@ -13,6 +13,10 @@
 
 namespace keyway::api_etcd {
 
+// Each member decides by its own users whether the caller is an administrator.
+inline constexpr const char* kDeniedByMember =
+    "it does not know the caller as an administrator. Either it is catching up, or the role was revoked";
+
 // Returns why a member has sent no report, or nothing.
 std::string ExplainMissingReport(const kw_member_report& report);
 

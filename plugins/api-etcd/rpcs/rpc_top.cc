@@ -116,13 +116,14 @@ TopFigures ReadTopField(const nlohmann::json& top, keywaypb::MemberLoad* member)
   return figures;
 }
 
-// Returns why the report has no ranking, or nothing. Sets `is_for_admin` if the report says so.
+// Returns why the report has no ranking, or nothing. Sets `is_for_admin` if the report says so, and never clears it.
 std::string AddTopReport(const kw_member_report& report, keywaypb::MemberLoad* member, TopFigures* sum,
                          bool* is_for_admin) {
   if (report.state != KW_REPORT_OK) return ExplainMissingReport(report);
   try {
     const nlohmann::json parsed = nlohmann::json::parse(View(report.json));
-    *is_for_admin = parsed.at("is_for_admin").get<bool>();
+    if (!parsed.at("is_for_admin").get<bool>()) return kDeniedByMember;
+    *is_for_admin = true;
     if (!parsed.contains("top")) return "it runs an older release, which has no ranking";
     AddFigures(ReadTopField(parsed.at("top"), member), sum);
   } catch (const nlohmann::json::exception&) {
@@ -151,17 +152,22 @@ Status SumRecordedUsage(const kw_reply& reply, const TopOptions& options, keyway
   std::vector<keywayrecord::Answer> answers(static_cast<size_t>(out->members_size()));
   int64_t oldest_ms = options.until_ms;
   std::string error;
-  bool has_record = false;
+  bool has_record = false, is_denied = false;
   for (int i = 0; i < out->members_size(); ++i) {
     keywayrecord::Answer& answer = answers[static_cast<size_t>(i)];
     out->mutable_members(i)->set_error(ReadRecorderAnswer(reply.reports[i], &answer));
     if (out->members(i).id() == reply.member_id) error = out->members(i).error();
     if (!out->members(i).error().empty()) continue;
-    if (!answer.is_for_admin()) return FromDetail(KW_DETAIL_PERMISSION_DENIED);
+    if (!answer.is_for_admin()) {
+      is_denied = true;
+      out->mutable_members(i)->set_error(kDeniedByMember);
+      continue;
+    }
     has_record = true;
     oldest_ms =
         std::min({oldest_ms, answer.started_ms(), answer.oldest_ms() == 0 ? oldest_ms : answer.oldest_ms()});
   }
+  if (!has_record && is_denied) return FromDetail(KW_DETAIL_PERMISSION_DENIED);
   if (!has_record) return {KW_FAILED_PRECONDITION, "no member has sent its record. This member: " + error};
   out->set_since_ms(std::max(options.since_ms, oldest_ms));
   out->set_until_ms(options.until_ms);
