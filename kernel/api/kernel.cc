@@ -50,6 +50,12 @@ void KernelView::VisitEnforcedPrefixes(std::string_view key,
   });
 }
 
+bool KernelView::awaits_state() const {
+  return self_->awaits_data || self_->awaits_auth || service_->availability.MayHaveOldUsers();
+}
+
+bool KernelView::WithholdsReports() const { return service_->availability.WithholdsReports(); }
+
 Outcome KernelView::Authorize(const kw_request& request) const { return Permission(*state_, request); }
 
 const auth::Span* KernelView::FindReadableSpan(const kw_caller& caller, std::string_view key) const {

@@ -86,7 +86,7 @@ class Core {
   }
   void RefreshSettings() { self_.host->OnRulesChanged(KW_RULE_SETTING); }
   bool WantsRequestTimes() const { return self_.host->WantsRequestTimes(); }
-  watch::WatchHub& watches() { return service_.watches.hub(); }
+  Watches& watches() { return service_.watches; }
   // Starts to wait until a stop would not cost the quorum. may_stop() says when. See replica/safe_stop.h.
   void RequestStop() { lifecycle_.safe_stop.RequestStop(); }
   bool may_stop() const { return failed() || is_fenced() || lifecycle_.safe_stop.may_stop(); }

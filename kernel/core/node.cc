@@ -228,7 +228,7 @@ void Node::WatchCredit(uint64_t id, uint64_t bytes) {
 }
 
 void Node::WatchPause(uint64_t id) {
-  watch_calls_.Add([this, id] { core_->watches().WithholdCredit(id, kPausedWatchCredit); });
+  watch_calls_.Add([this, id] { core_->watches().hub().WithholdCredit(id, kPausedWatchCredit); });
 }
 
 void Node::WatchProgress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx) {

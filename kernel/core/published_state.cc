@@ -28,7 +28,9 @@ void PublishedState::Begin(uint64_t committed) {
   const CoreConfig& config = parts_.self->config;
   const bool started_alone =
       !config.join_existing && config.initial_members.size() == 1 && raft.applied_index() <= kBootstrapIndex;
-  parts_.self->awaits_data = !IsPublished() && !is_restored && !started_alone;
+  is_new_ = !IsPublished() && !is_restored && !started_alone;
+  parts_.self->awaits_data = is_new_;
+  parts_.self->is_unconfirmed = true;
 }
 
 // A member publishes itself through the log, so one that has applied that also has all data from before its first start.
@@ -117,7 +119,7 @@ void PublishedState::StartServing() {
 bool PublishedState::IsAwaitingPromotion() const {
   constexpr uint64_t kElectionsMax = 5;
   const CoreConfig& config = parts_.self->config;
-  return config.policy.start.is_auto && !config.policy.is_read_replica && state_.is_read_replica == 0 &&
+  return is_new_ && config.policy.start.is_auto && !config.policy.is_read_replica && state_.is_read_replica == 0 &&
          !parts_.raft->IsVoter() &&
          parts_.self->ticks < confirmed_tick_ + kElectionsMax * config.election_ticks;
 }
@@ -132,8 +134,6 @@ void PublishedState::UpdateServing() {
   }
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)
     return;
-  // A learner that has its data serves what a learner may.
-  if (state_.is_learner != 0 && state_.is_read_replica == 0 && !parts_.self->awaits_data) return StartServing();
   is_asking_ = true;
   parts_.reads->Confirm([this](bool is_confirmed) {
     is_asking_ = false;

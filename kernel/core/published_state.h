@@ -54,6 +54,7 @@ class PublishedState {
   kw_node_state& state_;
   uint64_t committed_ = 0;
   bool has_log_to_replay_ = false;  // At the start.
+  bool is_new_ = false;             // It had none of the cluster's data at the start.
   bool is_asking_ = false;  // A quorum.
   uint64_t confirmed_ = 0;  // The applied index when a quorum confirmed it, or 0.
   uint64_t confirmed_tick_ = 0;

@@ -50,7 +50,7 @@ Raft::Raft(const Options& options, InitialState state)
       promised_index_(state.promised_index),
       promised_term_(state.promised_term),
       issued_(state.hard_state),
-      saved_commit_(state.hard_state.commit) {
+      saved_commit_{.index = state.hard_state.commit} {
   KW_CHECK(term_ >= log_.last_term());
   KW_CHECK(configuration_.IsSorted());
   log_.ExtendBack(state.stored_terms);
@@ -299,7 +299,15 @@ bool Raft::HardStateChanged() const { return term_ != issued_.term || vote_ != i
 
 // The commit index is saved along with other things, and may be behind after a restart: the next leader tells.
 // But after a change of the members, who could tell may be gone: see applicable_index().
-bool Raft::CommitIsToBeSaved() const { return saved_commit_ < log_.UnappliedConfiguration(); }
+bool Raft::CommitIsToBeSaved() const {
+  return saved_commit_.index < std::max(saved_commit_.wanted, log_.UnappliedConfiguration());
+}
+
+bool Raft::SaveCommit(uint64_t index) {
+  KW_CHECK(index <= log_.commit_index());
+  saved_commit_.wanted = index;
+  return saved_commit_.index >= index && saved_commit_.seq <= durable_seq_;
+}
 
 uint64_t Raft::settled_index() const {
   if (role_ != Role::kLeader) return settled_index_;
@@ -308,7 +316,7 @@ uint64_t Raft::settled_index() const {
 
 uint64_t Raft::applicable_index() const {
   const uint64_t configuration = log_.UnappliedConfiguration();
-  const bool is_saved = saved_commit_ >= configuration && saved_commit_seq_ <= durable_seq_;
+  const bool is_saved = saved_commit_.index >= configuration && saved_commit_.seq <= durable_seq_;
   return configuration == 0 || is_saved ? log_.commit_index() : configuration - 1;
 }
 
@@ -369,8 +377,8 @@ Output Raft::TakeOutput() {
       if (own_vote_pending_) own_vote_seq_ = append.seq;
     }
     if (CommitIsToBeSaved()) {
-      saved_commit_ = now.commit;
-      saved_commit_seq_ = append.seq;
+      saved_commit_.index = now.commit;
+      saved_commit_.seq = append.seq;
     }
     if (now != issued_) append.hard_state = now;
     issued_ = now;

@@ -228,6 +228,8 @@ class Raft {
   // will still know after a restart that it is committed. A member that it removes may leave for good as soon
   // as somebody has applied it; by the old configuration its vote could be needed to find that out.
   uint64_t applicable_index() const;
+  // Returns whether this node will still know after a restart that the entry is committed. If not, the next output saves that.
+  bool SaveCommit(uint64_t index);
   // Entries up to here are in the log store for good. A leader may commit beyond it, by the others'
   // copies: the engine must not be made durable beyond it, else a restart finds it ahead of the log.
   uint64_t durable_index() const { return log_.durable_index(); }
@@ -445,8 +447,10 @@ class Raft {
   // Durability and output.
   HardState issued_;           // What the last append with a hard state carried.
   uint64_t issued_seq_ = 0;    // Of the last append.
-  uint64_t saved_commit_ = 0;  // For the sake of a configuration entry, by this append.
-  uint64_t saved_commit_seq_ = 0;
+  struct {
+    uint64_t index = 0, seq = 0;  // The append `seq` has saved this commit index.
+    uint64_t wanted = 0;          // By SaveCommit().
+  } saved_commit_;
   uint64_t hard_state_seq_ = 0;  // Of the append that carried the current term and vote.
   uint64_t durable_seq_ = 0;
   std::deque<Held> held_;  // seq never falls.

@@ -16,7 +16,7 @@ target_link_libraries(keyway_service PUBLIC keyway_replica keyway_watch absl::fl
 keyway_test(NAME service_test SOURCES
   answer_test.cc commands_test.cc lease_requests_test.cc service_test.cc
   admission/contention_test.cc admission/fair_queue_test.cc admission/intake_test.cc
-  availability/impairment_detector_test.cc
+  availability/impairment_detector_test.cc availability/unconfirmed_test.cc
   read/reads_test.cc
   write/applier_test.cc write/forwarded_ids_test.cc write/proposals_test.cc
   maintenance/alarms_test.cc maintenance/maintenance_test.cc

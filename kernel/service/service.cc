@@ -121,11 +121,19 @@ void Service::Take(kw_request* request, bool has_place) {
   if (request->kind == KW_REQ_STATUS && is_redirectable && availability.IsStatusOutdated()) {
     return answer.Fail(Failure(KW_DETAIL_IMPAIRED), availability.Describe());
   }
-  const bool is_at_once = verb->is_for_strangers;
-  const Outcome outcome = is_at_once ? Permission(*parts_.state, *request) : CheckDoor(*request, *verb, has_place);
+  if (verb->is_for_strangers) {
+    if (!availability.AwaitsConfirmation(*request, *verb)) return RunAtOnce(*verb, std::move(answer));
+    return has_place ? Start(*verb, std::move(answer)) : answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
+  }
+  const Outcome outcome = CheckDoor(*request, *verb, has_place);
   if (outcome.detail == KW_DETAIL_IMPAIRED) return answer.Fail(outcome, availability.Describe());
   if (!outcome.ok()) return answer.Fail(outcome);
-  is_at_once ? verb->run(this, std::move(answer)) : Start(*verb, std::move(answer));
+  Start(*verb, std::move(answer));
+}
+
+void Service::RunAtOnce(const Verb& verb, Answer&& answer) {
+  const Outcome permission = Permission(*parts_.state, answer.request());
+  permission.ok() ? verb.run(this, std::move(answer)) : answer.Fail(permission);
 }
 
 Outcome Service::CheckDoor(const kw_request& request, const Verb& verb, bool has_place) const {
@@ -147,6 +155,7 @@ Outcome Service::CheckDoor(const kw_request& request, const Verb& verb, bool has
 
 void Service::Start(const Verb& verb, Answer&& answer) {
   const kw_request& request = answer.request();
+  if (availability.AwaitsConfirmation(request, verb)) return unconfirmed_.push_back(std::move(answer));
   const Outcome outcome = verb.check == nullptr ? Outcome{} : verb.check(admission, request);
   const bool has_room = outcome.detail != KW_DETAIL_NO_SPACE;
   if (has_room && !outcome.ok()) return answer.Fail(outcome);
@@ -283,6 +292,8 @@ void Service::Begin(Answer answer) {
 
 bool Service::Step() {
   if (requests.has_overdue()) Expire();
+  if (reads.has_confirmed()) parts_.self->is_unconfirmed = false;
+  if (!availability.MayHaveOldUsers()) ResumeUnconfirmed();
   space_alarm.Step();
   upgrade.Step();
   own_proposals.NameHistory();
@@ -293,6 +304,25 @@ bool Service::Step() {
   return leases.Step() || has_restarted;
 }
 
+// Continues the requests and watches that no longer wait for a confirmation, and refuses those whose clients can go
+// elsewhere.
+void Service::ResumeUnconfirmed() {
+  watches.OpenHeld();
+  for (Answer& answer : std::exchange(unconfirmed_, {})) {
+    if (!answer) continue;
+    const Verb& verb = *VerbOf(answer.request());
+    if (answer.IsLeft()) {
+      answer.Fail(kLeft);
+    } else if (!availability.AwaitsConfirmation(answer.request(), verb)) {
+      verb.is_for_strangers ? RunAtOnce(verb, std::move(answer)) : reads.AddHeld(std::move(answer));
+    } else if (const Outcome outcome = availability.CheckRequest(answer.request(), verb); !outcome.ok()) {
+      answer.Fail(outcome, availability.Describe());
+    } else {
+      unconfirmed_.push_back(std::move(answer));
+    }
+  }
+}
+
 bool Service::is_due() const {
   return reads.is_due() || applier.is_due() || watches.is_due() || proposals.is_due() || intake.is_due() ||
          requests.has_overdue() || leases.is_due() || space_alarm.is_due() || upgrade.is_due();
@@ -301,6 +331,7 @@ bool Service::is_due() const {
 void Service::Tick() {
   availability.Tick(applier.is_due());
   if (availability.is_impaired()) RedirectClients();
+  ResumeUnconfirmed();
   requests.OfferWaiting([](Answer* answer) {
     if (HasStrictDeadline(answer->request()) && answer->IsLeft()) answer->Fail(kLeft);
   });
@@ -459,7 +490,7 @@ void Service::EndAll() {
   while (kw_request* request = intake.Next()) requests.Open(request).Fail(Failure(KW_DETAIL_STOPPED));
   requests.FailAll(Failure(KW_DETAIL_STOPPED));
   hashes.Step();  // Tells the one under way that nobody wants it.
-  watches.hub().CancelAll(Failure(KW_DETAIL_STOPPED));
+  watches.EndAll();
 }
 
 }  // namespace keyway::core

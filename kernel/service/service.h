@@ -135,6 +135,7 @@ class Service {
   Outcome CheckDoor(const kw_request& request, const Verb& verb, bool has_place) const;
   // These pass the answer on; what is left of it when they return says STOPPED.
   void Start(const Verb& verb, Answer&& answer);
+  void RunAtOnce(const Verb& verb, Answer&& answer);
   void Restart(Answer answer) { Start(*VerbOf(answer.request()), std::move(answer)); }
   void Admit(const Verb& verb, Answer&& answer, bool has_room);
   bool IsAskedFirst(const Verb& verb, const kw_request& request) const;
@@ -146,12 +147,14 @@ class Service {
   void SetMetrics();
   void Expire();
   void RedirectClients();
+  void ResumeUnconfirmed();
   // What one hears that has waited in vain since `since_ms`.
   Outcome TimeOutOf(const kw_request& request, uint64_t since_ms) const;
   bool IsWithoutQuorum() const;
   uint64_t ElectionMs() const;
 
   bool is_closed_ = false;
+  std::vector<Answer> unconfirmed_;   // See Availability::AwaitsConfirmation().
   std::vector<Answer> early_logins_;  // They wait for the token key, which a restored cluster gets from its first leader.
   struct {
     uint64_t since_ms = 0, lost_ms = 0;

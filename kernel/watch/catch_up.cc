@@ -63,7 +63,7 @@ bool WatchHub::Step(size_t changes_max) {
   if (slot_.state == Slot::State::kReturned && !(slot_.was_served && RecentIsWanted())) {
     ServeReturned(&work);
   } else {
-    while (unblocks_ && !registry_.blocked().empty()) {
+    while (IsUnblockDue()) {
       if (work == 0) return true;
       --work;
       const auto [next_revision, id] = *registry_.blocked().begin();
@@ -74,8 +74,7 @@ bool WatchHub::Step(size_t changes_max) {
   }
   if (!GoOn(&work) || !progress_.Step(revision_, &work) || !matcher_.Sweep(&work) || !trash_.Sweep(&work))
     return true;
-  return !has_woken_all || slot_.state == Slot::State::kReturned ||
-         (unblocks_ && !registry_.blocked().empty()) || RecentIsWanted();
+  return !has_woken_all || slot_.state == Slot::State::kReturned || IsUnblockDue() || RecentIsWanted();
 }
 
 void WatchHub::StartRecent(const Watch& first, size_t changes_max) {

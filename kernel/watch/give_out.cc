@@ -145,7 +145,10 @@ bool WatchHub::GiveToLagging(size_t* work) {
       if (list == nullptr || *work == 0) return false;
       stop = Emit(watch, *list, reached, work);
       waits = stop != 0 && watch->may_take();  // For a previous record.
-      if (waits && stop == list->stop_revision && list->last_prev_bytes > slot_.prev_bytes_max) {
+      const bool is_oversized = waits && stop == list->stop_revision && list->last_prev_bytes > slot_.prev_bytes_max;
+      if (is_oversized && slot_.is_bound_temporary) {
+        slot_.awaits_memory = true;
+      } else if (is_oversized) {
         *work -= std::min(*work, kWorkToCancel);
         Cancel(watch, Failure(KW_DETAIL_COMPACTED), stop + 1);
         ++slot_.oversized_revisions[stop];

@@ -93,6 +93,24 @@ TEST_P(PreviousValuesTest, OnlyAWatchThatCannotFitAloneIsCanceled) {
   EXPECT_EQ(events_[5], deletes_.size());
 }
 
+TEST_P(PreviousValuesTest, AWatchWaitsForTheEndOfATemporaryBound) {
+  hub_.set_prev_bytes_max(2 * kValueBytes);
+  hub_.SetBoundTemporary(true);
+  Open(1, "a", "b");
+  Open(2, "a", "z");
+
+  Apply(deletes_);
+  Settle();
+  EXPECT_TRUE(compacted_at_.empty());
+  EXPECT_FALSE(hub_.is_due());
+
+  hub_.set_prev_bytes_max(kValuesMax * kValueBytes);
+  hub_.SetBoundTemporary(false);
+  Settle();
+  EXPECT_EQ(values_[1], kKeysPerPrefix);
+  EXPECT_EQ(compacted_at_, (std::map<uint64_t, int64_t>{{2, kFirstDelete + 1}}));
+}
+
 TEST_P(PreviousValuesTest, WatchesOfSingleKeysTakeTurns) {
   Apply(deletes_);
   for (size_t i = 0; i < deletes_.size(); ++i) Open(i + 1, deletes_[i].key, "");

@@ -117,8 +117,7 @@ class WatchHub {
   bool is_behind() const { return given_ < revision_; }
   // Step() or NextPrevReads() has more to do than the first last said.
   bool is_due() const {
-    return is_behind() || has_lost_ || slot_.state == Slot::State::kPrevWanted ||
-           (unblocks_ && !registry_.blocked().empty());
+    return is_behind() || has_lost_ || slot_.state == Slot::State::kPrevWanted || IsUnblockDue();
   }
   // A compaction was applied (ChangeSource::compact_revision() says so already).
   void OnCompacted(int64_t compact_revision);
@@ -149,6 +148,13 @@ class WatchHub {
   std::vector<mvcc::Revision> NextPrevReads();
   // Bounds the memory for previous records, which may exceed it by one read.
   void set_prev_bytes_max(uint64_t bytes) { slot_.prev_bytes_max = bytes; }
+  // While the bound is temporary, a watch whose revision exceeds it waits instead of being canceled.
+  void SetBoundTemporary(bool is_temporary) {
+    slot_.is_bound_temporary = is_temporary;
+    if (is_temporary || !slot_.awaits_memory) return;
+    slot_.awaits_memory = false;
+    unblocks_ = true;
+  }
   // Returns the revisions whose previous records did not fit since the last call, with the watches that each has canceled.
   std::map<int64_t, size_t> TakeOversizedRevisions() { return std::exchange(slot_.oversized_revisions, {}); }
   // One record for each of NextPrevReads(), in its order (without a value: compacted). May be fewer,
@@ -196,6 +202,8 @@ class WatchHub {
     WatchRegistry::Order::value_type next_in_line;  // Else: a watch of those that waited, where it was then.
     bool was_served = false;  // The last slice for those that lag came out of it: those in memory are next.
     uint64_t prev_bytes_max = UINT64_MAX;
+    bool is_bound_temporary = false;
+    bool awaits_memory = false;  // A revision has exceeded the temporary bound, so blocked watches do not try again yet.
     std::map<int64_t, size_t> oversized_revisions;
   };
   // Synced watches that were left behind, by a snapshot, are made lagging one by one.
@@ -235,6 +243,7 @@ class WatchHub {
   bool RecentIsWanted() const;
   bool RecentIsNext() const;
   void FreeSlot();
+  bool IsUnblockDue() const { return unblocks_ && !slot_.awaits_memory && !registry_.blocked().empty(); }
 
   const ChangeSource* const source_;
   const size_t work_per_call_;

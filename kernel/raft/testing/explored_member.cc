@@ -137,7 +137,7 @@ std::string ExploredMember::Fingerprint() const {
 
   const auto count_writes_until = [&](uint64_t seq) { return seq - std::min(seq, raft.durable_seq_); };
   add_hard_state(raft.issued_);
-  add(raft.saved_commit_, count_writes_until(raft.saved_commit_seq_),
+  add(raft.saved_commit_.index, count_writes_until(raft.saved_commit_.seq),
       count_writes_until(raft.hard_state_seq_));
   add(raft.own_vote_pending_, count_writes_until(raft.own_vote_seq_));
   add_all(raft.held_, [&](const auto& held) {

@@ -39,6 +39,9 @@ constexpr uint64_t kWatchRotationElections = 2;
 // that is renewed after a third of this TTL outlasts that, so its stream need not be redirected and can report the error.
 constexpr int64_t kLongLeaseElections = 15;
 
+// A starting member hears a leader within this time, even if the others have to elect one first.
+constexpr uint64_t kLeaderSearchElections = 2;
+
 constexpr uint64_t kContactTicks = 2;  // A heartbeat is due in every tick.
 
 // A killed process is silent until its last fsync returns, and closes its connections only then. By default, a transport
@@ -56,6 +59,20 @@ bool IsDiagnosis(const kw_request& request) {
   const bool is_local =
       request.caller.kind == KW_CALLER_INTERNAL && (request.flags & KW_REQ_SERIALIZABLE) != 0;
   return (is_local && request.kind != KW_REQ_SNAPSHOT) || request.kind == KW_REQ_INSPECT_CLUSTER;
+}
+
+// Returns whether this member serves the request from its own state, without the leader.
+bool IsServedLocally(const kw_request& request, const Verb& verb) {
+  if ((verb.way == Way::kRun && !verb.is_linearizable) || verb.way == Way::kLocalRead) return true;
+  const bool is_read = verb.way == Way::kRead || verb.way == Way::kRun ||
+                       (verb.only_reads != nullptr && verb.only_reads(request));
+  return is_read && (request.flags & KW_REQ_SERIALIZABLE) != 0;
+}
+
+bool IsReport(const kw_request& request) {
+  if (request.kind == KW_REQ_FAILOVER) return AsKind<kw_failover_request>(request).action == KW_FAILOVER_STATUS;
+  return request.kind == KW_REQ_STATUS || request.kind == KW_REQ_MEMBER_LIST ||
+         request.kind == KW_REQ_INSPECT_CLUSTER;
 }
 
 }  // namespace
@@ -98,10 +115,15 @@ void Availability::OnRaftMessage(const raft::Message& message) {
   // A heartbeat's commit index is capped at what this member has. Its settled index is the leader's applied index.
   if (message.kind == raft::MessageKind::kHeartbeat && message.term >= parts_.raft->term()) {
     leader_applied_index_ = message.index;
+    is_auth_off_at_leader_ = message.forced;
   }
 }
 
 void Availability::AddHealth(raft::Message* message) const {
+  if (message->kind == raft::MessageKind::kHeartbeat) {
+    const Self& self = *parts_.self;
+    message->forced = !self.is_unconfirmed && !self.awaits_auth && !parts_.state->users.is_enabled();
+  }
   if (message->kind != raft::MessageKind::kHeartbeatResponse) return;
   message->index = reason();
   message->hint = slowness_ + 1;
@@ -201,12 +223,29 @@ std::string Availability::Describe() const {
   return std::string("etcdserver: member is impaired: ") + kImpairmentTexts[why].cause;
 }
 
+bool Availability::IsConfirmationExpected() const {
+  if (parts_.raft == nullptr || !parts_.self->fence.empty() || parts_.damage->IsCorrupt()) return false;
+  const raft::Raft& raft = *parts_.raft;
+  if (detector_.leaderless_ticks() < kLeaderSearchElections * parts_.self->config.election_ticks) {
+    return !is_auth_off_at_leader_;  // Without authentication, there is no access to decide.
+  }
+  // The log may have a change of users that this member applied before a crash.
+  return raft.applied_index() < raft.commit_index() && !parts_.state->is_partial && parts_.damage->what().empty();
+}
+
+bool Availability::WithholdsReports() const {
+  return MayHaveOldUsers() && parts_.raft->role() == raft::Role::kFollower && parts_.raft->leader() != 0;
+}
+
+bool Availability::NeedsOwnUsers(const kw_request& request, const Verb& verb) const {
+  // A plugin's own request needs no permission, but a plugin checks passwords and tokens against a user's secret.
+  if (request.caller.kind == KW_CALLER_INTERNAL && request.kind != KW_REQ_USER_SECRET) return false;
+  return IsServedLocally(request, verb) && (IsReport(request) ? WithholdsReports() : MayHaveOldUsers());
+}
+
 bool Availability::NeedsCluster(const kw_request& request, const Verb& verb) const {
-  if (verb.way == Way::kRun && !verb.is_linearizable) return false;
-  if (verb.way == Way::kLocalRead) return false;
-  const bool is_read = verb.way == Way::kRead || verb.way == Way::kRun ||
-                       (verb.only_reads != nullptr && verb.only_reads(request));
-  if (!is_read || (request.flags & KW_REQ_SERIALIZABLE) == 0) return true;
+  if (!IsServedLocally(request, verb)) return true;
+  if (parts_.raft->leader() != 0 && AwaitsConfirmation(request, verb)) return true;
   // A client that has a choice gets no keys from a member that is about to replace them with much newer ones.
   const bool is_outdated =
       parts_.state->is_partial || (parts_.self->node.serving == 0 && parts_.raft->leader() != 0);

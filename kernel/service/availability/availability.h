@@ -4,7 +4,8 @@
 // Requests, watches, health checks and Status all follow it. See docs/concepts/failure-modes.md.
 //
 // Members also tell the leader how they are, in two fields of a heartbeat's response that Raft and older releases ignore:
-// `index` is the KW_IMPAIRED_ constant, and `hint` is the slowness plus one.
+// `index` is the KW_IMPAIRED_ constant, and `hint` is the slowness plus one. In a heartbeat, they ignore `forced`, with which
+// the leader says that authentication is off.
 //
 // The class belongs to the core thread.
 #pragma once
@@ -81,6 +82,16 @@ class Availability {
   Outcome CheckRequest(const kw_request& request, const Verb& verb) const;
   // Returns whether Status would report a revision or a term that this member is about to leave far behind.
   [[nodiscard]] bool IsStatusOutdated() const;
+  // Returns whether this member must not decide any access by its own users, because they may have changed while it was
+  // down. That ends when a quorum has confirmed its state. A member that finds no leader uses the users that it has, so
+  // that a recovery can save its data.
+  [[nodiscard]] bool MayHaveOldUsers() const { return parts_.self->is_unconfirmed && IsConfirmationExpected(); }
+  // The same for reports of this member's condition, which need not wait while it looks for a leader.
+  [[nodiscard]] bool WithholdsReports() const;
+  // Returns whether the request has to wait for that reason. Other requests are authorized on a newer state anyway.
+  [[nodiscard]] bool AwaitsConfirmation(const kw_request& request, const Verb& verb) const {
+    return parts_.self->is_unconfirmed && NeedsOwnUsers(request, verb);
+  }
   [[nodiscard]] bool RefusesWatch(bool is_redirectable) const;
   // Returns whether the open watches of this kind must end in this tick.
   [[nodiscard]] bool EndsWatches(bool is_redirectable) const;
@@ -102,12 +113,15 @@ class Availability {
   [[nodiscard]] bool CanAwaitLeader(const kw_request& request) const;
   [[nodiscard]] bool HasLeader() const;
   [[nodiscard]] bool IsCutOff() const;
+  [[nodiscard]] bool IsConfirmationExpected() const;
+  [[nodiscard]] bool NeedsOwnUsers(const kw_request& request, const Verb& verb) const;
   [[nodiscard]] bool NeedsCluster(const kw_request& request, const Verb& verb) const;
 
   const Parts parts_;
   ImpairmentDetector detector_;
   std::map<uint64_t, Peer> peers_;
   uint64_t leader_applied_index_ = 0;
+  bool is_auth_off_at_leader_ = false;
   size_t unstored_bytes_ = 0;  // At the last tick.
   uint64_t slowness_ = 0;
   uint64_t impaired_ticks_ = 0;

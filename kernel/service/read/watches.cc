@@ -2,6 +2,7 @@
 #include "kernel/service/read/watches.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "kernel/auth/access.h"
@@ -10,6 +11,9 @@
 
 namespace keyway::core {
 namespace {
+
+// A shortage of memory may come from responses that are still being sent, and then ends within this time.
+constexpr uint64_t kPassingShortageMs = 5000;
 
 size_t GetEventsBytesMax(const Self& self) {
   return std::min<uint64_t>(self.config.memory.revision_events_bytes_max, self.memory.large_item_bytes_max);
@@ -33,7 +37,57 @@ void Watches::Begin() {
 
 // ---- who may ---------------------------------------------------------------------------------------------
 
+bool Watches::MustHold(const kw_watch& watch) const {
+  return parts_.availability->MayHaveOldUsers() && watch.caller.kind != KW_CALLER_INTERNAL &&
+         !parts_.self->failed() && !parts_.availability->RefusesWatch(hub_->IsRedirectable(watch));
+}
+
 void Watches::Open(uint64_t id, const kw_watch& watch) {
+  if (!parts_.availability->MayHaveOldUsers()) OpenHeld();  // They were first.
+  if (!MustHold(watch)) return OpenNow(id, watch);
+  const kw_caller& caller = watch.caller;
+  HeldWatch& held = held_[id];
+  held = {watch, std::string(ToView(caller.name)),
+          std::string(ToView({caller.address.ptr, caller.address.len + caller.trace_bytes})),
+          std::string(ToView(watch.key)), std::string(ToView(watch.end))};
+  held.watch.caller.name = ToSlice(held.caller);
+  held.watch.caller.address.ptr = ToSlice(held.address).ptr;
+  held.watch.key = ToSlice(held.key);
+  held.watch.end = ToSlice(held.end);
+}
+
+void Watches::ReviewHeld() {
+  for (auto at = held_.begin(); at != held_.end();) {
+    const bool stays = MustHold(at->second.watch);
+    if (!stays) OpenNow(at->first, at->second.watch);
+    at = stays ? std::next(at) : held_.erase(at);
+  }
+}
+
+void Watches::Credit(uint64_t id, uint64_t bytes) {
+  const auto held = held_.find(id);
+  if (held == held_.end()) return hub_->Credit(id, bytes);
+  uint64_t& credit = held->second.watch.credit_bytes;
+  credit += std::min(bytes, UINT64_MAX - credit);
+}
+
+void Watches::Progress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx) {
+  const auto is_held = [this](uint64_t id) { return held_.contains(id); };
+  if (held_.empty() || std::none_of(ids, ids + count, is_held)) hub_->Progress(sink, ids, count, ctx);
+}
+
+void Watches::Close(uint64_t id, Outcome outcome) {
+  const auto held = held_.extract(id);
+  if (held.empty()) return hub_->Close(id, outcome);
+  hub_->Open(id, held.mapped().watch, outcome.ok() ? Outcome{KW_CANCELLED, KW_DETAIL_NONE} : outcome);
+}
+
+void Watches::EndAll() {
+  while (!held_.empty()) Close(held_.begin()->first, Failure(KW_DETAIL_STOPPED));
+  hub_->CancelAll(Failure(KW_DETAIL_STOPPED));
+}
+
+void Watches::OpenNow(uint64_t id, const kw_watch& watch) {
   if (!parts_.state->is_partial) Publish();  // Of an entry that is half applied, what was told already.
   const kw_slice key = watch.key.len == 0 ? ToSlice({"\0", 1}) : watch.key;  // As the hub has it.
   // STOPPED makes a client retry, on another member if it has one. Any other refusal would end its watch permanently.
@@ -81,7 +135,7 @@ bool Watches::Step() {
     left -= std::min(left, 1 + parts_.state->users.work().Take());
     if (left == 0) return true;
   }
-  hub_->set_prev_bytes_max(GetPrevBytesMax());
+  BoundPreviousValues();
   const bool has_more = hub_->Step(parts_.self->config.steps.watch_changes_per_slice);
   if (older_.has_value()) {
     CheckOlder();
@@ -188,6 +242,13 @@ void Watches::LogOversizedRevision(int64_t revision, size_t watches_canceled, ui
 
 uint64_t Watches::GetPrevBytesMax() const {
   return parts_.self->ScaleToFreeMemory(parts_.self->config.memory.revision_events_bytes_max);
+}
+
+void Watches::BoundPreviousValues() {
+  const Self& self = *parts_.self;
+  if (!self.memory.is_short) plenty_ms_ = self.now_ms();
+  hub_->set_prev_bytes_max(GetPrevBytesMax());
+  hub_->SetBoundTemporary(self.memory.is_short && self.now_ms() < plenty_ms_ + kPassingShortageMs);
 }
 
 // A revision may be a million changes.

@@ -3,8 +3,10 @@
 // Watches: the hub (kernel/watch) with what it stands on: changes in memory, and the engine for those that are older.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "kernel/engine/engine.h"
@@ -36,7 +38,18 @@ class Watches {
   // The state is there. Before it nobody asks for the hub.
   void Begin();
   // As WatchHub::Open(), for those who may read the keys. They are asked again whenever users or roles change.
+  // While Availability::MayHaveOldUsers(), the watch is held, because many clients take a refusal as final.
   void Open(uint64_t id, const kw_watch& watch);
+  // Opens or refuses the held watches that need not wait any longer.
+  void OpenHeld() {
+    if (!held_.empty()) ReviewHeld();
+  }
+  // These are the hub's functions, for held watches too.
+  void Credit(uint64_t id, uint64_t bytes);
+  void Progress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx);
+  void Close(uint64_t id, Outcome outcome = {});
+  // Ends all watches with STOPPED.
+  void EndAll();
   watch::WatchHub& hub() { return *hub_; }
   const watch::WatchHub& hub() const { return *hub_; }
 
@@ -56,6 +69,15 @@ class Watches {
   void TakeUpState(const Applied& applied);
 
  private:
+  // The slices of `watch` point into the strings.
+  struct HeldWatch {
+    kw_watch watch;
+    std::string caller, address, key, end;
+  };
+  bool MustHold(const kw_watch& watch) const;
+  void ReviewHeld();
+  void OpenNow(uint64_t id, const kw_watch& watch);
+  void BoundPreviousValues();
   Outcome PermissionOf(const kw_caller& caller, kw_slice key, kw_slice end) const;
   void AskIfUsersChanged();
   void ReadPrevious(const std::vector<mvcc::Revision>& revisions);
@@ -71,6 +93,8 @@ class Watches {
   const Parts parts_;
   const watch::MvccChangeSource source_;
   std::optional<watch::WatchHub> hub_;
+  std::map<uint64_t, HeldWatch> held_;  // By ID, which is the order of their arrival.
+  uint64_t plenty_ms_ = 0;              // When memory was last not short.
   // The users by whom all watches were asked, or are being asked.
   uint64_t users_revision_ = 0;
   bool users_were_enabled_ = false;

@@ -75,6 +75,15 @@ class UsersInService : public testing::Test {
     EXPECT_EQ(asked->answers, 1);
     return asked->outcome.detail;
   }
+  // Takes the submitted commands to the point at which the next turn applies them.
+  void Commit() {
+    member_.service.proposals.Flush();
+    member_.Drain();
+    member_.lanes.Run();
+    member_.raft->SaveCommit(member_.raft->commit_index());
+    member_.Drain();
+    member_.lanes.Run();
+  }
   uint32_t Do(const kw_caller& by, const kw_op& op) {
     Asked<kw_txn_request> txn(KW_REQ_TXN);
     txn.request.txn = {.then_ops = &op, .then_count = 1};
@@ -161,9 +170,7 @@ TEST_F(UsersInService, WhatACommandMayIsAskedInSlicesToItsLastKey) {
     txn.request.txn = {.then_ops = puts.data(), .then_count = puts.size()};
     txn.get()->caller = ByUser("alice");
     member_.service.Submit(txn.get());
-    member_.service.proposals.Flush();
-    member_.Drain();
-    member_.lanes.Run();
+    Commit();
     const int64_t revision = member_.state.mvcc->revision();
     int turns = 0;
     for (; txn.answers == 0 && turns < 1000; ++turns) {
@@ -314,6 +321,7 @@ TEST_F(UsersInService, WhoIsGrantedARightMeanwhileIsHeldToTheLimits) {
       .cmps = compares.data(), .then_ops = &kPutSecret, .cmp_count = compares.size(), .then_count = 1};
 
   member_.service.Submit(grant.get());
+  Commit();
 
   EXPECT_EQ(Ask(&txn, ByUser("eve")), KW_DETAIL_TOO_MANY_OPS);
 }
@@ -410,7 +418,13 @@ TEST_F(UsersInService, AListOfManyUsersHoldsNoTurn) {
 
   for (int i = 0; i < 3; ++i) turn();
   EXPECT_EQ(list.answers, 0);
-  ASSERT_EQ(User(KW_REQ_USER_DELETE, names.back()), 0u);  // All turns that it needs, and those of the list.
+  Asked<kw_user_request> remove(KW_REQ_USER_DELETE);
+  remove.request.name = ToSlice(names.back());
+  remove.get()->caller = kItself;
+  member_.service.Submit(remove.get());
+  Commit();
+  member_.Run();  // All turns that it needs, and those of the list.
+  ASSERT_TRUE(remove.is_ok());
   names.pop_back();
 
   ASSERT_TRUE(list.is_ok());

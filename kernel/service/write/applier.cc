@@ -132,7 +132,9 @@ bool Applier::NextProposal() {
     at_->answer = parts_.proposals->Take(at_->proposal.source);
     if (at_->answer) {
       at_->answer.OnBegun(at_->times);
-      parts_.self->awaits_data = false;  // This process proposed it, so all earlier data has been applied.
+      // This process proposed it, so all earlier data has been applied. An earlier watch must not miss it.
+      parts_.self->awaits_data = parts_.self->is_unconfirmed = false;
+      parts_.watches->OpenHeld();
     }
   } else if (!at_->reader.ok()) {
     parts_.self->Fail("entry " + std::to_string(at_->entry.index) + " of term " +
@@ -393,6 +395,8 @@ Applier::Progress Applier::ApplyAlarm() {
 Applier::Progress Applier::ApplyAuthChange() {
   Outcome outcome;
   if (!parts_.state->users.is_changing()) {
+    // The store is written later. After a crash, the member must apply this change again, also without a leader.
+    if (!parts_.raft->SaveCommit(at_->entry.index)) return Progress::kBlocked;
     auth::Change change;
     if (!auth::Decode(at_->proposal.auth_change, &change)) {
       parts_.self->Fail("entry " + std::to_string(at_->entry.index) +

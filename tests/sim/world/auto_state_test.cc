@@ -75,7 +75,8 @@ TEST(AutoState, AMemberThatReplaysItsFirstEntriesServesLocalReadsWithoutALeader)
     if (!is_published()) continue;
     ++checked;
     world.node(0).Submit(read.holder.get());
-    EXPECT_TRUE(world.RunUntil(kSecond, [&] { return read.is_done; })) << "seed " << seed;
+    // The member first looks for a leader, for two election timeouts.
+    EXPECT_TRUE(world.RunUntil(2 * kSecond, [&] { return read.is_done; })) << "seed " << seed;
     EXPECT_EQ(read.code, KW_OK) << "seed " << seed;
   }
   EXPECT_GT(checked, 0U);

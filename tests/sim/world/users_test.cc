@@ -96,6 +96,27 @@ class UsersInCluster {
     core::AskedRange get(key);
     return Ask(node, &get, by);
   }
+  // Asks for everything that a member can give without the leader, and returns how much of it succeeded.
+  int CountLocalSuccesses(size_t node, std::string_view by) {
+    core::AskedRange get(by);
+    get.get()->flags = KW_REQ_SERIALIZABLE;
+    Asked<kw_snapshot_request> backup(KW_REQ_SNAPSHOT);
+    Asked<kw_compact_request> hash(KW_REQ_HASH_KV);
+    const std::array<kw_request*, 3> requests = {get.get(), backup.get(), hash.get()};
+    for (kw_request* request : requests) {
+      request->caller = CallerOf(by);
+      cluster_.Submit(node, request);
+    }
+    KW_CHECK(cluster_.RunUntil(cluster_.scheduler().now_ns() + 60 * kSecond,
+                               [&] { return get.answers + backup.answers + hash.answers == 3; }));
+    return int{get.is_ok()} + int{backup.is_ok()} + int{hash.is_ok()};
+  }
+  void SetAdministrator(std::string_view user, bool is_admin, size_t node) {
+    Asked<kw_user_request> change(is_admin ? KW_REQ_USER_GRANT_ROLE : KW_REQ_USER_REVOKE_ROLE);
+    change.request.name = ToSlice(user);
+    change.request.role = ToSlice("root");
+    EXPECT_EQ(Ask(node, &change), Answer::kDone);
+  }
   // `granted`: the round in which the user was given the key the last time. Outlives this.
   void Watch(size_t node, std::string_view user, const size_t* granted) {
     if (!cluster_.IsUp(node)) return;
@@ -254,6 +275,52 @@ TEST(Users, WhatWasRevokedIsOverAtEveryMember) {
     answers += Race(seed);
   }
   EXPECT_TRUE(HasFailure() || answers > 40 * seeds) << answers;  // Of 48 each.
+}
+
+// The member returns by its log or by a snapshot, and the user comes at any moment from its start on.
+TEST(Users, AReturningMemberGrantsNothingByItsOldUsers) {
+  for (uint64_t seed = 1; seed <= 12; ++seed) {
+    SCOPED_TRACE("seed " + std::to_string(seed));
+    UsersInCluster users(seed);
+    const size_t granted = 0;
+    users.SetAdministrator("alice", true, 0);
+    users.Pass(2 * kSecond);
+    ASSERT_EQ(users.CountLocalSuccesses(2, "alice"), 3);
+    users.cluster().KillMachine(2, /*power_loss=*/seed % 3 == 0);
+    users.Pass(3 * kSecond);
+    for (int i = 0; i < 10; ++i) ASSERT_EQ(users.Put(0, "root", "alice", "shared"), Answer::kDone);
+    users.SetAdministrator("alice", false, 0);
+
+    ASSERT_TRUE(users.cluster().StartAlone(2));
+    users.cluster().node(2).log_hangs_until_ns = users.cluster().scheduler().now_ns() + seed / 4 * kSecond;
+    users.Pass(seed % 4 * 150 * kMillisecond);
+    users.Watch(2, "alice", &granted);
+
+    EXPECT_EQ(users.CountLocalSuccesses(2, "alice"), 0);
+    users.Pass(kSecond);
+    EXPECT_EQ(users.watches().back().refused, 1U);
+    EXPECT_EQ(users.CountLocalSuccesses(2, "root"), 3);
+    EXPECT_EQ(users.cluster().failure(), "");
+  }
+}
+
+// The power fails as soon as the member has applied the revocation, and it restarts without a quorum.
+TEST(Users, AChangeThatAMemberHasAppliedSurvivesItsCrash) {
+  for (uint64_t seed = 1; seed <= 6; ++seed) {
+    SCOPED_TRACE("seed " + std::to_string(seed));
+    UsersInCluster users(seed);
+    const size_t node = seed % 3;
+    users.SetAdministrator("alice", true, 0);
+    users.Pass(2 * kSecond);
+    users.SetAdministrator("alice", false, node);
+    for (size_t slot = 0; slot < 3; ++slot) users.cluster().KillMachine(slot, /*power_loss=*/true);
+
+    ASSERT_TRUE(users.cluster().StartAlone(node));
+
+    EXPECT_EQ(users.CountLocalSuccesses(node, "alice"), 0);
+    EXPECT_EQ(users.CountLocalSuccesses(node, "root"), 3) << "a recovery needs the backup";
+    EXPECT_EQ(users.cluster().failure(), "");
+  }
 }
 
 }  // namespace
