@@ -165,6 +165,7 @@ void Core::StartRaft(raft::InitialState initial) {
   self_.rare_metrics.SetFenced(false);
   self_.rare_metrics.SetAwaitsSpace(false);
   published_.Begin(committed);
+  service_.availability.set_confirmed(false);
   UpdateAwaitsAuth(state_, &self_);
   if (state_.is_partial) raft_->SetNeedsSnapshot(true);
   if (state_.members.IsRemoved(member_id())) Leave();

@@ -30,7 +30,6 @@ void PublishedState::Begin(uint64_t committed) {
       !config.join_existing && config.initial_members.size() == 1 && raft.applied_index() <= kBootstrapIndex;
   is_new_ = !IsPublished() && !is_restored && !started_alone;
   parts_.self->awaits_data = is_new_;
-  parts_.self->is_unconfirmed = true;
 }
 
 // A member publishes itself through the log, so one that has applied that also has all data from before its first start.

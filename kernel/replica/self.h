@@ -53,8 +53,6 @@ class Self {
   uint32_t bootstrapped_with = 0;
   // This member is new, and may lack data that was written before it started. It serves no local reads meanwhile.
   bool awaits_data = false;
-  // No quorum has confirmed this member's state since its start. See Availability::MayHaveOldUsers().
-  bool is_unconfirmed = false;
   // The host sets this. It differs between members, so it may decide a response, but never a change.
   struct {
     bool is_short = false;

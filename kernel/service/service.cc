@@ -58,7 +58,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
       space_alarm({parts.self, parts.raft, parts.state, &admission, &proposals}),
       watches({parts.self, parts.raft, parts.state, parts.engine, parts.damage, &availability}),
       applier({parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage,
-               parts.marks, &watches, &proposals, &reads, &changes, &trails, &metrics_},
+               parts.marks, &watches, &proposals, &reads, &changes, &trails, &metrics_, &availability},
               std::move(on_applied)),
       hashes({parts.self, parts.state, parts.engine, parts.compaction, parts.checkpointer, parts.damage,
               &metrics_}),
@@ -292,7 +292,7 @@ void Service::Begin(Answer answer) {
 
 bool Service::Step() {
   if (requests.has_overdue()) Expire();
-  if (reads.has_confirmed()) parts_.self->is_unconfirmed = false;
+  if (reads.has_confirmed()) availability.set_confirmed(true);
   if (!availability.MayHaveOldUsers()) ResumeUnconfirmed();
   space_alarm.Step();
   upgrade.Step();

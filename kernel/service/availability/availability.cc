@@ -121,8 +121,7 @@ void Availability::OnRaftMessage(const raft::Message& message) {
 
 void Availability::AddHealth(raft::Message* message) const {
   if (message->kind == raft::MessageKind::kHeartbeat) {
-    const Self& self = *parts_.self;
-    message->forced = !self.is_unconfirmed && !self.awaits_auth && !parts_.state->users.is_enabled();
+    message->forced = is_confirmed_ && !parts_.self->awaits_auth && !parts_.state->users.is_enabled();
   }
   if (message->kind != raft::MessageKind::kHeartbeatResponse) return;
   message->index = reason();

@@ -59,6 +59,8 @@ class Availability {
   void OnRaftMessage(const raft::Message& message);
   // Adds this member's health to an outgoing message.
   void AddHealth(raft::Message* message) const;
+  // Records whether this member is known to have everything that was committed before its start.
+  void set_confirmed(bool is_confirmed) { is_confirmed_ = is_confirmed; }
   // Makes the current state visible to plugins, metrics and the log.
   void Publish();
 
@@ -85,12 +87,12 @@ class Availability {
   // Returns whether this member must not decide any access by its own users, because they may have changed while it was
   // down. That ends when a quorum has confirmed its state. A member that finds no leader uses the users that it has, so
   // that a recovery can save its data.
-  [[nodiscard]] bool MayHaveOldUsers() const { return parts_.self->is_unconfirmed && IsConfirmationExpected(); }
+  [[nodiscard]] bool MayHaveOldUsers() const { return !is_confirmed_ && IsConfirmationExpected(); }
   // The same for reports of this member's condition, which need not wait while it looks for a leader.
   [[nodiscard]] bool WithholdsReports() const;
   // Returns whether the request has to wait for that reason. Other requests are authorized on a newer state anyway.
   [[nodiscard]] bool AwaitsConfirmation(const kw_request& request, const Verb& verb) const {
-    return parts_.self->is_unconfirmed && NeedsOwnUsers(request, verb);
+    return !is_confirmed_ && NeedsOwnUsers(request, verb);
   }
   [[nodiscard]] bool RefusesWatch(bool is_redirectable) const;
   // Returns whether the open watches of this kind must end in this tick.
@@ -121,6 +123,7 @@ class Availability {
   ImpairmentDetector detector_;
   std::map<uint64_t, Peer> peers_;
   uint64_t leader_applied_index_ = 0;
+  bool is_confirmed_ = true;
   bool is_auth_off_at_leader_ = false;
   size_t unstored_bytes_ = 0;  // At the last tick.
   uint64_t slowness_ = 0;

@@ -15,7 +15,7 @@ namespace {
 class UnconfirmedMemberTest : public testing::Test {
  protected:
   UnconfirmedMemberTest() {
-    member_.self.is_unconfirmed = true;
+    member_.service.availability.set_confirmed(false);
     read_.get()->flags = KW_REQ_SERIALIZABLE;
   }
   void HearLeader(bool is_auth_off) {
@@ -61,7 +61,7 @@ TEST_F(UnconfirmedMemberTest, HoldsLocalRequestsAndWatchesUntilItsStateIsConfirm
   EXPECT_TRUE(member_.store.reclaims.empty());
   EXPECT_TRUE(batches_.empty());
 
-  member_.self.is_unconfirmed = false;
+  member_.service.availability.set_confirmed(true);
   Run();
   Run();
 

@@ -6,6 +6,7 @@
 
 #include "kernel/auth/coding.h"
 #include "kernel/base/limits.h"
+#include "kernel/service/availability/availability.h"
 #include "kernel/service/maintenance/alarms.h"
 #include "kernel/service/write/apply_read_ahead.h"
 #include "kernel/service/commands.h"
@@ -133,7 +134,8 @@ bool Applier::NextProposal() {
     if (at_->answer) {
       at_->answer.OnBegun(at_->times);
       // This process proposed it, so all earlier data has been applied. An earlier watch must not miss it.
-      parts_.self->awaits_data = parts_.self->is_unconfirmed = false;
+      parts_.self->awaits_data = false;
+      parts_.availability->set_confirmed(true);
       parts_.watches->OpenHeld();
     }
   } else if (!at_->reader.ok()) {

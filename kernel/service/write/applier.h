@@ -49,6 +49,7 @@ class Applier {
     MemberChanges* changes;
     Trails* trails;
     const ServiceMetrics* metrics;
+    Availability* availability;
   };
   // `on_applied`: all of this entry is in the state.
   Applier(const Parts& parts, std::function<void(const raft::Entry&)> on_applied)
