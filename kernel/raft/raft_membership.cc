@@ -15,6 +15,12 @@ bool Contains(const Configuration& configuration, NodeId id) {
          std::binary_search(configuration.learners.begin(), configuration.learners.end(), id);
 }
 
+// Returns whether the change removes a member or demotes a voter.
+bool RemovesOrDemotes(const Configuration& before, const Configuration& after) {
+  const auto stays = [&after](NodeId id) { return Contains(after, id); };
+  return !std::ranges::includes(after.voters, before.voters) || !std::ranges::all_of(before.learners, stays);
+}
+
 }  // namespace
 
 // Makes peers_ the other members of the configuration; who stays keeps its progress.
@@ -60,10 +66,8 @@ void Raft::ApplyConfiguration(const Configuration& configuration) {
     configuration_ = configuration;
     return BecomeFollower(term_, 0);
   }
-  const std::vector<NodeId>&before = configuration_.voters, &after = configuration.voters;
-  if (!std::includes(after.begin(), after.end(), before.begin(), before.end())) {
-    removed_since_index_ = log_.last_index();
-  }
+  // A removed learner counts too: it may have applied entries that this leader has not. See ShownIndexAt().
+  if (RemovesOrDemotes(configuration_, configuration)) removed_since_index_ = log_.last_index();
   configuration_ = configuration;
   UpdatePeers();
   const Progress* transferee = FindPeer(transferee_);

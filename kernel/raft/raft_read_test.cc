@@ -60,6 +60,35 @@ TEST(RaftRead, OfANodeThatIsAloneDoesNotWaitForALongEntry) { EXPECT_EQ(IndexOfRe
 
 TEST(RaftRead, SeesWhatOnlyAnotherMemberHasApplied) { EXPECT_EQ(IndexOfRead({2}), 3u); }
 
+// The learner receives and applies entry 3 before the leader has applied the learner's removal in entry 2.
+TEST(RaftRead, SeesWhatARemovedLearnerHasApplied) {
+  InitialState state;
+  state.configuration = {{1}, {2}};
+  const std::unique_ptr<Raft> raft = LeaderOf(std::move(state));
+  raft->OnApplied(1);
+  const auto finish_write = [&raft] { raft->OnDurable(raft->TakeOutput().append->seq); };
+  ASSERT_EQ(raft->ProposeConfiguration(SharedBytes::Copy("remove 2")), 2u);
+  ASSERT_EQ(raft->Propose(SharedBytes::Copy("write")), 3u);
+  finish_write();
+  finish_write();  // This write stores the commit index, which the change needs.
+  ASSERT_EQ(raft->applicable_index(), 3u);
+  raft->ApplyConfiguration({{1}, {}});
+  raft->OnApplied(2);
+
+  raft->ReadIndex(7);
+
+  const Output output = raft->TakeOutput();
+  ASSERT_EQ(output.reads.size(), 1u);
+  EXPECT_EQ(output.reads[0].index, 3u);
+
+  // Later entries reach no other member, so reads do not wait for them.
+  raft->OnApplied(3);
+  raft->Propose(SharedBytes::Copy("long"));
+  finish_write();
+  ASSERT_EQ(raft->commit_index(), 4u);
+  EXPECT_EQ(raft->ShownIndex(), 3u);
+}
+
 // What it has committed in an earlier life, it may have applied and answered then.
 TEST(RaftRead, OfANodeThatWasRestartedWaitsForAllThatItHad) {
   InitialState state;
