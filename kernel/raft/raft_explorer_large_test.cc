@@ -10,13 +10,13 @@
 namespace keyway::raft {
 namespace {
 
-using enum ExploredEvent::Kind;
+using enum StepKind;
 
 void ExpectSafe(Scenario scenario) {
   scenario.keeps_append_order = true;
   const Exploration result = Explore(scenario);
   EXPECT_EQ(result.violation, "");
-  EXPECT_GT(result.follower_commits + result.later_commits, 0u);
+  EXPECT_GT(result.coverage.follower_commits + result.coverage.later_commits, 0u);
   std::cout << result.states << " states\n";
 }
 
@@ -33,18 +33,16 @@ TEST(RaftLargeExplorer, WritesOfTwoTerms) {
 }
 
 TEST(RaftLargeExplorer, ADemotionAWriteOfThatMemberAndARead) {
-  ExpectSafe({.changed = {{1, 2}, {3}}, .events = {{kChange}, {kWrite, 3}, {kRead, 2}}});
+  ExpectSafe({.events = {{kMakeLearner, 3}, {kWrite, 3}, {kRead, 2}}});
 }
 
 TEST(RaftLargeExplorer, APromotionAnElectionAndARead) {
-  ExpectSafe(
-      {.first = {{1, 2}, {3}}, .changed = {{1, 2, 3}, {}}, .events = {{kChange}, {kElection}, {kRead}}});
+  ExpectSafe({.cluster = {.first = {{1, 2}, {3}}}, .events = {{kMakeVoter, 3}, {kElection}, {kRead}}});
 }
 
 TEST(RaftLargeExplorer, APromotionAWriteTheLeadersCrashAndAnElection) {
-  ExpectSafe({.first = {{1, 2}, {3}},
-              .changed = {{1, 2, 3}, {}},
-              .events = {{kChange}, {kWrite, 2}, {kCrash, 1}, {kElection, 3}}});
+  ExpectSafe({.cluster = {.first = {{1, 2}, {3}}},
+              .events = {{kMakeVoter, 3}, {kWrite, 2}, {kCrash, 1}, {kElection, 3}}});
 }
 
 }  // namespace

@@ -352,6 +352,20 @@ TEST(Raft, InstallSnapshotReplacesALogThatLacksTheEntry) {
 }
 
 // Any message at all, in any role: no crash, and the log stays well-formed.
+// The voters of the old epoch could form a majority that does not meet the majority of the new one.
+TEST(Raft, VoterDoesNotCampaignInAnEpochThatItHasNotApplied) {
+  for (const bool is_new_epoch : {false, true}) {
+    InitialState state;
+    state.configuration = {{1, 2, 3}, {}};
+    state.hard_state.term = is_new_epoch ? FirstTermOf(NextEpoch(0, 1)) : 1;
+    Raft raft({.id = 1}, std::move(state));
+
+    raft.Campaign();
+
+    EXPECT_EQ(raft.role(), is_new_epoch ? Role::kFollower : Role::kPreCandidate);
+  }
+}
+
 TEST(Raft, SurvivesNonsense) {
   uint64_t random = 1;
   auto next = [&](uint64_t bound) {

@@ -1,51 +1,49 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// An exhaustive search over the real Raft class. It starts with member 1 as an established leader, and tries every order of
-// the given events, the deliveries of messages and the ends of disk writes. A message may overtake others or never arrive.
+// The explorer runs the real Raft class through the steps of explored_steps.h, and checks the invariants of
+// explored_history.h after each step. It chooses the steps in two ways:
 //
-// After each step, the search checks that no two members have committed different entries at one index, that a term has one
-// leader, and that a confirmed read covers everything that any member had applied when the read began.
+// - Explore() tries every order of a few given events, the deliveries of messages, the ends of disk writes and the applies.
+//   It starts with member 1 as an established leader. A message may overtake others or never arrive.
+// - Walk() takes a few hundred random steps, which reach far more events, terms and members.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
+#include <iosfwd>
 #include <string>
 #include <vector>
 
-#include "kernel/raft/types.h"
+#include "kernel/raft/testing/explored_history.h"
+#include "kernel/raft/testing/explored_steps.h"
 
 namespace keyway::raft {
 
 // An event happens at most once, at any moment.
 struct ExploredEvent {
-  enum Kind : uint8_t {
-    kWrite,       // Any leader appends an entry for a client of `member`.
-    kChange,      // Any leader proposes Scenario::changed.
-    kHeartbeats,  // Any leader sends heartbeats.
-    kRead,
-    kElection,
-    kCrash,
-  };
-  Kind kind;
-  NodeId member = 0;  // 0: any member.
+  StepKind kind;
+  // The member that takes the step, or 0 for any. If TakesMember(kind), any leader takes the step with this argument.
+  NodeId member = 0;
 };
 
 struct Scenario {
-  Configuration first = {{1, 2, 3}, {}};  // It names the members 1 to n, of which there are at most four.
-  Configuration changed;
-  std::vector<ExploredEvent>
-      events;  // At most eight, with at most one read. A run ends with that read's result.
+  ExploredCluster cluster;
+  // There are at most eight events, with at most one read. A run ends with that read's result.
+  std::vector<ExploredEvent> events;
   // Whether the appends of each link arrive in order until it breaks, as over one connection. That leaves room for more events.
   bool keeps_append_order = false;
 };
 
 struct Exploration {
-  std::string violation;  // With the steps that lead to it; empty if there is none.
+  std::string violation;  // It is empty if there is none. Explore() adds the steps that lead to it.
   size_t states = 0;
-  // These count steps, and show that a scenario reaches what it is meant to test.
-  size_t confirmed_reads = 0, follower_commits = 0, later_commits = 0;
+  ExploredCoverage coverage;
 };
 
 Exploration Explore(const Scenario& scenario);
+
+// Runs one walk, and adds its result to `total`. The seed decides the cluster, the faults and the kinds of event.
+// If `trace` is not null, it receives each step.
+void Walk(uint64_t seed, Exploration* total, std::ostream* trace = nullptr);
 
 }  // namespace keyway::raft

@@ -50,6 +50,7 @@ add_executable(mutants_defects_test defects.cc ${world}/compaction_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/lease/lease_table_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/raft_replication_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/raft/raft_read_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/testing/cluster_harness.cc
   ${CMAKE_SOURCE_DIR}/kernel/raft/testing/raft_invariants.cc ${CMAKE_SOURCE_DIR}/kernel/raft/raft_test.cc
+  ${CMAKE_SOURCE_DIR}/kernel/raft/raft_walk_test.cc
   ${CMAKE_SOURCE_DIR}/plugins/log-segmented/recovery_test.cc)
 set_source_files_properties(${CMAKE_SOURCE_DIR}/plugins/log-segmented/recovery_test.cc PROPERTIES
   SKIP_UNITY_BUILD_INCLUSION ON INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/plugins/log-segmented)

@@ -37,6 +37,7 @@ constexpr Defect kDefects[] = {
     {mutant::kOldCopyTaken, "OldCopy.ALeaderThatWasKilledIsRefused"},
     {mutant::kOldLeaderNotTold, "Raft.OldLeaderLearnsOfTheTerm"},
     {mutant::kOthersForgotten, "RaftRead.SeesWhatOnlyAnotherMemberHasApplied"},
+    {mutant::kRemovedLearnerForgotten, "RaftWalks.ViolateNoInvariant"},
     {mutant::kAnyAnswerConfirms, "RaftRead.AnAnswerConfirmsNoLaterRound"},
     {mutant::kHeartbeatByIndex, "RaftReplication.AHeartbeatDoesNotCommitAnotherTermsEntry"},
     {mutant::kFullRefuses, "RaftReplication.WhatIsOnTheWayToAFollowerThatIsFullIsNotSentAgain"},

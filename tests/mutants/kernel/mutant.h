@@ -89,6 +89,8 @@ namespace keyway::mutant {
   X(kStaleRead, "stale-read", "R8 #20418: a leader serves reads without asking a quorum")                    \
   X(kReadBeforeCommit, "read-before-commit", "R8: a new leader serves reads before it commits")              \
   X(kOthersForgotten, "others-forgotten", "R8: a read does not see what only another member has applied")    \
+  X(kRemovedLearnerForgotten, "removed-learner-forgotten",                                                   \
+    "R8: a read misses what a removed learner has applied")                                                  \
   X(kReadNotWaited, "read-not-waited", "R8 #3879: a read does not wait until its index is applied")          \
   X(kAnyAnswerConfirms, "any-answer-confirms", "R8: a late answer confirms the latest round of reads")       \
   X(kVoteBeforeDurable, "vote-before-durable", "R9: a vote is told before it is durable")                    \
