@@ -423,7 +423,7 @@ class Raft {
   std::vector<Progress> peers_;               // By id.
   uint64_t term_start_index_ = 0;             // Of the empty entry of our term.
   uint64_t pending_configuration_index_ = 0;  // No other change before this one is applied.
-  uint64_t removed_since_index_ = 0;  // The last entry when the last removal of a voter was applied here.
+  uint64_t removed_since_index_ = 0;  // The last entry when the last removal or demotion was applied here.
   uint64_t settled_index_ = 0;        // Follower: removals up to it are settled, as leaders said.
   NodeId transferee_ = 0;
   uint32_t transfer_elapsed_ = 0;

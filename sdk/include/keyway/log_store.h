@@ -28,7 +28,8 @@ typedef struct kw_log_entry {
   kw_slice data;
 } kw_log_entry;
 
-/* Raft paper, figure 2, "persistent state"; `commit` is a hint that saves work at restart. */
+/* Raft paper, figure 2, "persistent state", and the commit index. All three fields must be durable: after a restart,
+ * `commit` decides which membership changes are in effect, and an older value can elect two leaders in one term. */
 typedef struct kw_hard_state {
   uint64_t term, vote, commit;
 } kw_hard_state;
