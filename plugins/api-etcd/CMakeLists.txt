@@ -44,7 +44,7 @@ if(KEYWAY_TESTS)
     SOURCES sockets/client_load_test.cc sockets/placement_test.cc sockets/poller_test.cc calls/share_test.cc codec/wire_test.cc tests/abuse_test.cc
       tests/auth_test.cc tests/budget_test.cc tests/etcd_wire_test.cc tests/gateway_test.cc tests/greedy_test.cc
       tests/grpc_test.cc tests/http_test.cc tests/recipe_test.cc tests/reflection_test.cc tests/short_replies_test.cc
-      calls/redirect_pacer_test.cc tests/availability_test.cc tests/framing_test.cc
+      calls/redirect_pacer_test.cc tests/availability_test.cc tests/early_response_test.cc tests/framing_test.cc
       tests/json_transcoder_test.cc tests/keepalive_test.cc tests/memory_test.cc tests/tls_test.cc tests/watch_test.cc
     LIBS api-etcd-testing ${CMAKE_DL_LIBS})
   add_executable(api_etcd_bench_server tests/bench_server.cc)

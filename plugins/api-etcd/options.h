@@ -104,6 +104,8 @@ inline constexpr uint64_t kReceiveBytesPerSecond = 1 << 10;
 // Who takes nothing of what it asked for, for so long, is gone. As etcd's keepalive.
 inline constexpr uint64_t kUnreadDeadlineNs = 7'200'000'000'000;
 inline constexpr uint64_t kHttp1DeadlineNs = 10'000'000'000;  // For the last answer of a connection.
+// After an early HTTP response, the rest of the request is read and discarded for at most this long.
+inline constexpr uint64_t kDiscardDeadlineNs = 30'000'000'000;
 inline constexpr uint64_t kAbuseWindowNs = 10'000'000'000;
 inline constexpr uint64_t kControlFramesMax = 10000;
 // Of requests that are none, for the observers: so many a second, and so much of the name of the RPC.

@@ -138,9 +138,17 @@ ssize_t ParseHttp1Head(std::string_view text, Http1Request* out) {
 }
 
 bool Http1::Receive(const uint8_t* bytes, size_t count) {
+  has_stray_input_ |= is_closing_;
   if (is_closing_) return false;
   in_.Append(bytes, count);
   return Next();
+}
+
+bool Http1::CountDiscarded(size_t bytes) {
+  constexpr size_t kStrayBytesMax = 16 << 20;
+  discarded_bytes_ += bytes;
+  if (has_unread_body_ || is_websocket_) return true;
+  return (has_stray_input_ || !in_.empty()) && discarded_bytes_ <= kStrayBytesMax;
 }
 
 void Http1::AwaitHead() {
@@ -241,6 +249,7 @@ void Http1::Start(const Http1Request& request) {
   const bool has_body = request.content_bytes != 0 || request.is_chunked;
   // Where no body is of use, the answer is given and the connection ends with it.
   keeps_alive_ = request.keeps_alive && !has_body;
+  has_unread_body_ = has_body;
   is_head_only_ = request.method == "HEAD";
   is_http10_ = request.is_http10;
   query_ = std::make_unique<HttpQuery>(connection_, this);
@@ -261,6 +270,7 @@ bool Http1::ReadBody() {
   const ssize_t used = body_.Read(View(in_.slice()), &piece);
   if (used < 0) Refuse(400);
   if (used <= 0) return false;
+  has_unread_body_ = !body_.is_over();
   if (!piece.empty()) query_->OnBody(piece);
   in_.Consume(static_cast<size_t>(used));
   if (query_ == nullptr) return true;  // Answered already.
@@ -277,6 +287,7 @@ bool Http1::ReadBody() {
 // What is malformed ends the connection.
 void Http1::Refuse(int status) {
   keeps_alive_ = false;
+  has_stray_input_ = true;
   finished_ = std::move(query_);
   if (std::exchange(is_answer_open_, false)) {
     EndAnswer();

@@ -40,6 +40,7 @@ class Http1 final : public Protocol, public HttpExchange {
   bool IsFinished() const override { return is_closing_ && query_ == nullptr && unsent_.empty(); }
   bool WantsInput() const override { return in_.size() <= kHeadBytesMax; }
   size_t unsent_bytes() const override { return unsent_.size() - unsent_at_; }
+  bool CountDiscarded(size_t bytes) override;
   uint64_t idle_since_ns() const override {
     return query_ == nullptr && unsent_.empty() && in_.empty() ? idle_since_ns_ : 0;
   }
@@ -84,6 +85,9 @@ class Http1 final : public Protocol, public HttpExchange {
   WebSocketReader frames_;
   bool keeps_alive_ = true;
   bool is_closing_ = false;
+  bool has_unread_body_ = false;  // The last request has a body, which has not arrived completely.
+  bool has_stray_input_ = false;  // Input was malformed, or came after the last request.
+  size_t discarded_bytes_ = 0;
 };
 
 }  // namespace keyway::api_etcd

@@ -280,14 +280,11 @@ int Http2Session::OnEncoded(nghttp2_session*, const nghttp2_frame* frame, void* 
   return 0;
 }
 
-int Http2Session::OnSent(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
+int Http2Session::OnSent(nghttp2_session*, const nghttp2_frame* frame, void* user) {
   if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0) return 0;
   if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) return 0;
-  const Stream* const stream = Self(user)->StreamOf(frame->hd.stream_id);
-  // Answered before the request was complete: the rest of it is not wanted.
-  if (stream != nullptr && !stream->is_half_closed) {
-    nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR);
-  }
+  Stream* const stream = Self(user)->StreamOf(frame->hd.stream_id);
+  if (stream != nullptr && !stream->is_half_closed) stream->OnEarlyResponseSent();
   return 0;
 }
 

@@ -13,6 +13,7 @@ namespace {
 using Says = HeadField::Says;
 using ByteSet = std::array<bool, 256>;
 
+constexpr std::string_view kGrpcType = "application/grpc";
 constexpr size_t kTraceBytesMax = 256;  // A traceparent of today has 55.
 
 // All but control characters, with the tab.
@@ -68,9 +69,8 @@ bool IsOf(const ByteSet& set, std::string_view text) {
 }
 
 bool IsGrpcContentType(std::string_view value) {
-  constexpr std::string_view kType = "application/grpc";
-  if (!value.starts_with(kType)) return false;
-  return value.size() == kType.size() || value[kType.size()] == '+' || value[kType.size()] == ';';
+  if (!value.starts_with(kGrpcType)) return false;
+  return value.size() == kGrpcType.size() || value[kGrpcType.size()] == '+' || value[kGrpcType.size()] == ';';
 }
 
 }  // namespace
@@ -135,11 +135,9 @@ void RequestHead::Read(const HeadField& field) {
       if (text().authority.empty()) MakeText().authority = value;
       break;
     case Says::kGrpc:
-      is_grpc_ = true;
-      break;
     case Says::kContentType:
-      is_grpc_ = false;
-      MakeText().content_type = value;
+      is_grpc_ = field.says == Says::kGrpc;
+      if (value != kGrpcType || has_text()) MakeText().content_type = value == kGrpcType ? "" : value;
       break;
     case Says::kTimeout: {
       std::string error;

@@ -61,7 +61,7 @@ class RequestHead {
     std::string http_method;
     std::string authority;     // if the path is not an RPC's
     std::string encoding;      // if it is an unknown one
-    std::string content_type;  // if it is not gRPC's
+    std::string content_type;  // if it is not exactly "application/grpc"
     std::string trace;         // a traceparent
     // If the path is not an RPC's, all; of a recipe, what it hands on to the RPCs that it asks.
     std::vector<std::pair<std::string, std::string>> fields;
@@ -84,6 +84,7 @@ class RequestHead {
   uint64_t timeout_ns() const { return timeout_ns_; }
   Encoding encoding() const { return encoding_; }
   bool is_grpc() const { return is_grpc_; }
+  bool has_grpc_subtype() const { return is_grpc_ && has_text() && !maybe_text_->content_type.empty(); }
   bool is_post() const { return is_post_; }
   bool wants_leader() const { return wants_leader_; }
   bool is_of_gateway() const { return is_of_gateway_; }  // A certificate is the gateway's, not the client's.

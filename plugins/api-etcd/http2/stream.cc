@@ -333,7 +333,10 @@ void Stream::SetTimers() {
   }
 }
 
-void Stream::OnDeadline() { Finish({KW_DEADLINE_EXCEEDED, "context deadline exceeded"}); }
+void Stream::OnDeadline() {
+  if (is_http_) return StopRequest();
+  Finish({KW_DEADLINE_EXCEEDED, "context deadline exceeded"});
+}
 
 void Stream::OnLeaderTick() {
   if (HasLostRequiredLeader()) {
@@ -615,6 +618,7 @@ void Stream::OnReset() {
 }
 
 void Stream::Drain() {
+  if (is_http_ && deadline_timer_.is_set()) return StopRequest();
   if (handler_ == nullptr || is_finished_) return;
   // A call that ends by itself, such as a login or a single renewal, gets the grace period.
   const Rpc rpc = method()->rpc;

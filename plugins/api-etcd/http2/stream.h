@@ -4,6 +4,8 @@
 // HTTP exchange.
 #pragma once
 
+#include <nghttp2/nghttp2.h>
+
 #include <list>
 #include <memory>
 #include <optional>
@@ -68,6 +70,8 @@ class Stream final : public CallOwner, public HttpExchange {
   void OnEnd();
   void OnReset();  // closed before it was answered
   void Drain();    // the plugin stops
+  // The whole response has been sent, but the request is incomplete.
+  void OnEarlyResponseSent();
 
   // ---- the server's side -------------------------------------------------------------------------
   // False: a message of `bytes` bytes cannot be told, and the stream was finished with the error.
@@ -165,6 +169,7 @@ class Stream final : public CallOwner, public HttpExchange {
     StreamTimer leader_timer;  // Polls the state of the member.
     uint64_t held_until_ns = 0;  // The end of the wait for a starting member, or of the delay of a refusal.
     bool awaits_start = false;
+    bool has_http_error = false;  // An HTTP request was answered with an error before its end.
     StreamTimer expiry_timer;  // Ends the RPC when its token expires.
     bool is_recipe_step = false;  // It has the user of a recipe, whose own stream monitors the token.
   };
@@ -188,6 +193,8 @@ class Stream final : public CallOwner, public HttpExchange {
   // Ends the RPC, because its token is no longer valid.
   void OnTokenInvalid();
   void OnDeadline();
+  // Tells the client to send no more of a request that has been answered.
+  void StopRequest();
   void OnLeaderTick();
   void PollMember(void (*fire)(TimerWheel::Timer*));
   bool NeedsStartedMember();
@@ -232,6 +239,7 @@ class Stream final : public CallOwner, public HttpExchange {
   void CountUnsent();
   bool HasShortReply() const;
   void SubmitTrailersOnly();
+  nghttp2_nv MakeContentTypeField() const;
 
   Http2Session* const session_;
   const int32_t id_;

@@ -60,9 +60,15 @@ void Stream::BeginPieces(size_t bytes) {
   PutPrefix(body_.Extend(kPrefixBytes), false, bytes);
 }
 
+// As in etcd, a response repeats the subtype of its request, such as "+proto".
+nghttp2_nv Stream::MakeContentTypeField() const {
+  return head_.has_grpc_subtype() ? Field("content-type", head_.text().content_type, false)
+                                  : Field("content-type", "application/grpc", true);
+}
+
 void Stream::SubmitHead() {
   output = Output::kBegun;
-  const nghttp2_nv fields[] = {Field(":status", "200", true), Field("content-type", "application/grpc", true),
+  const nghttp2_nv fields[] = {Field(":status", "200", true), MakeContentTypeField(),
                                Field("grpc-encoding", "gzip", true)};
   const nghttp2_data_provider provider = Http2Session::MakeDataProvider(this);
   nghttp2_submit_response(session_->raw(), id_, fields,
@@ -74,7 +80,7 @@ void Stream::SubmitTrailersOnly() {
   const std::string_view http_status = maybe_rare_ == nullptr ? std::string_view() : maybe_rare_->http_status;
   const std::string_view text = error_text();
   const nghttp2_nv fields[] = {Field(":status", http_status.empty() ? "200" : http_status, true),
-                               Field("content-type", "application/grpc", true),
+                               MakeContentTypeField(),
                                Field("grpc-status", kCodeTexts[code_], true),
                                Field("grpc-message", text, false)};
   nghttp2_submit_response(session_->raw(), id_, fields, std::size(fields), nullptr);
@@ -144,7 +150,7 @@ void Stream::SendStatus() {
 bool Stream::HasShortReply() const {
   constexpr size_t kBytesMax = 8 << 10;  // Two of these fit into one DATA frame.
   return output == Output::kNone && is_half_closed && code_ == KW_OK && body_.pending_bytes() <= kBytesMax &&
-         head_.encoding() != RequestHead::Encoding::kGzip;
+         head_.encoding() != RequestHead::Encoding::kGzip && !head_.has_grpc_subtype();
 }
 
 void Stream::Refuse(const Status& status, std::string_view http_status) {
@@ -159,6 +165,7 @@ void Stream::Refuse(const Status& status, std::string_view http_status) {
 void Stream::Respond(HttpResponse response) {
   is_http_ = true;
   is_finished_ = !response.is_open;
+  if (query_ != nullptr && !is_half_closed && response.status >= 400) rare().has_http_error = true;
   const bool has_lines = response.is_open && response.content_type == "application/json";
   body_.set_framing(has_lines ? Body::Framing::kLines : Body::Framing::kNone);
   output = Output::kBegun;
@@ -184,6 +191,21 @@ void Stream::Respond(HttpResponse response) {
   }
   const nghttp2_data_provider provider = Http2Session::MakeDataProvider(this);
   nghttp2_submit_response(session_->raw(), id_, fields.data(), fields.size(), has_body ? &provider : nullptr);
+  session_->Changed();
+}
+
+// An HTTP client that sends its whole body before it reads takes a reset for a failure, and never sees the error. The rest
+// of its request is therefore discarded, unless the member needs the memory. gRPC clients read at all times.
+void Stream::OnEarlyResponseSent() {
+  if (maybe_rare_ == nullptr || !maybe_rare_->has_http_error || io()->server().is_under_pressure()) {
+    return StopRequest();
+  }
+  io()->timers().Set(&deadline_timer_, io()->now_ns() + kDiscardDeadlineNs);
+}
+
+void Stream::StopRequest() {
+  io()->timers().Clear(&deadline_timer_);
+  nghttp2_submit_rst_stream(session_->raw(), NGHTTP2_FLAG_NONE, id_, NGHTTP2_NO_ERROR);
   session_->Changed();
 }
 

@@ -209,6 +209,7 @@ size_t Connection::output_bytes() const {
 
 void Connection::OnEvents(uint32_t events) {
   if (is_closed_) return;
+  if (phase_ == Phase::kDiscarding) return DiscardInput();
   if (phase_ == Phase::kHandshake) {
     // Nothing is computed for who has left, and not too much at once: first the ones in the queue of the
     // listener may take the slots of older ones.
@@ -430,7 +431,7 @@ bool Connection::Step() {
 }
 
 void Connection::Flush() {
-  if (is_closed_) return;
+  if (is_closed_ || phase_ == Phase::kDiscarding) return;
   if (has_more_to_read_ || (is_paused_ && !MustPause())) {
     has_more_to_read_ = false;
     OnReadable();
@@ -464,11 +465,7 @@ void Connection::EndFlush() {
   if (output_bytes() == 0 && !is_output_full_) {
     const bool is_over =
         protocol_ == nullptr ? is_draining_ || is_read_over_ : protocol_->IsFinished() || is_read_over_;
-    if (is_over && protocol_ != nullptr && ssl_ != nullptr) SSL_shutdown(ssl_);
-    if (is_over) {
-      Close();
-      return;
-    }
+    if (is_over) return CloseAfterOutput();
   } else if (!is_write_blocked_) {
     io_->MarkDirty(this);  // More to do, but others come first.
   }
@@ -480,8 +477,30 @@ void Connection::EndFlush() {
   UpdateInterest();
 }
 
+void Connection::CloseAfterOutput() {
+  if (protocol_ == nullptr) return Close();
+  if (ssl_ != nullptr) SSL_shutdown(ssl_);
+  if (is_draining_ || !protocol_->CountDiscarded(0) || shutdown(fd_, SHUT_WR) != 0) return Close();
+  phase_ = Phase::kDiscarding;
+  is_read_over_ = true;
+  is_paused_ = is_write_blocked_ = wants_write_for_tls_ = false;
+  SetDeadline(io_->now_ns() + kDiscardDeadlineNs);
+  UpdateInterest();
+}
+
+// TLS records are discarded without being decrypted. One read in each iteration leaves time for the other connections.
+void Connection::DiscardInput() {
+  std::vector<uint8_t>& buffer = io_->read_buffer();
+  const ssize_t count = recv(fd_, buffer.data(), buffer.size(), 0);
+  if (count < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) return;
+  if (count <= 0) return Close();
+  account_->load().AddTransfer(static_cast<size_t>(count));
+  if (!protocol_->CountDiscarded(static_cast<size_t>(count))) Close();
+}
+
 void Connection::Drain() {
   if (is_closed_) return;
+  if (phase_ == Phase::kDiscarding) return Close();
   is_draining_ = true;
   if (protocol_ != nullptr) protocol_->Drain();
   if (maybe_local_client_ != nullptr) maybe_local_client_->Drain();

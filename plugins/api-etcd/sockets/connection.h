@@ -39,6 +39,8 @@ class Protocol {
   virtual bool WantsInput() const = 0;
   // Of answers, beside the connection's output.
   virtual size_t unsent_bytes() const { return 0; }
+  // Counts input that is discarded after the last response. Returns whether the client may still be sending its request.
+  virtual bool CountDiscarded(size_t /*bytes*/) { return false; }
   // Since when nothing is asked; 0: something is, or the connection ends by itself.
   virtual uint64_t idle_since_ns() const = 0;
 };
@@ -124,7 +126,7 @@ class Connection final : public Pollable {
   bool has_handshake_slot = false;
 
  private:
-  enum class Phase { kDetectTls, kHandshake, kAuthenticate, kPreface, kServing };
+  enum class Phase { kDetectTls, kHandshake, kAuthenticate, kPreface, kServing, kDiscarding };
   struct Identification;
 
   void OnReadable();
@@ -138,6 +140,10 @@ class Connection final : public Pollable {
   void EndReading();
   bool MustPause() const;
   void EndFlush();
+  // Ends the connection after its last output. Closing a socket with unread input sends a reset, which destroys the response
+  // that the client has not read yet. Such input is therefore discarded first: RFC 9112, section 9.6.
+  void CloseAfterOutput();
+  void DiscardInput();
   // Bytes read; 0: would block; -1: over.
   ssize_t Read(uint8_t* bytes, size_t count);
   // Writes as much output as the socket accepts. Returns false if the connection has failed.

@@ -698,6 +698,21 @@ TEST(Grpc, AnyAuthorityIsAnswered) {
   EXPECT_EQ(AnswerTo(&api, head + type + HeaderField("host", "/run/etcd.sock"))[3], 1);
 }
 
+TEST(Grpc, AResponseRepeatsTheContentTypeOfItsRequest) {
+  Api api;
+  Client client(api.port());
+  std::vector<std::pair<int32_t, std::string>> calls;
+  for (const char* type : {"application/grpc", "application/grpc+proto", "application/grpc"}) {
+    for (const char* key : {"a", "a", ""}) {  // The empty key gets a response that has only trailers.
+      calls.emplace_back(client.Open(kRange, {}, Frame(RangeOf(key)), true, type), type);
+    }
+  }
+  for (const auto& call : calls) {
+    ASSERT_TRUE(client.Until([&] { return client.reply(call.first).is_closed; }));
+    EXPECT_EQ(client.reply(call.first).headers["content-type"], call.second);
+  }
+}
+
 TEST(Grpc, MalformedHeadsAreResetAlone) {
   Api api;
   const std::string head = "\x83\x86" + HeaderField(":path", kRange);
