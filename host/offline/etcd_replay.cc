@@ -208,7 +208,7 @@ bool EtcdReplay::IsSurelyPermitted(const kw_txn& txn, const Sender& sender) cons
 }
 
 absl::Status EtcdReplay::AppendTransaction(const kw_txn& txn, const kw_caller& caller) {
-  constexpr size_t kAnyOps = size_t{1} << 20;  // etcd has checked its own limit before the proposal.
+  constexpr size_t kAnyOps = size_t{1} << 30;  // etcd has checked its own limit before the proposal.
   std::string proposal;
   if (mvcc::Mvcc::CheckTxn(txn, kAnyOps).ok()) EncodeTxnProposal({.caller = caller}, txn, &proposal);
   if (proposal.empty() || proposal.size() > kEntryBytesMax - kProposalBatchBytes)

@@ -12,6 +12,10 @@
 namespace keyway::auth {
 namespace {
 
+// The limit on lookups is for callers with many roles. Without this allowance, it would also override limits.txn_ops_max.
+constexpr size_t kFreeLooksPerTouch = 8;
+constexpr size_t kRememberedLeasesMax = 256;  // Each put searches them.
+
 Outcome TouchesOfOp(const kw_op& op, Ask ask) {
   switch (op.kind) {
     case KW_OP_RANGE:
@@ -83,6 +87,7 @@ Access::Access(const Users& users, const mvcc::LeaseKeys& leases, const kw_calle
 Outcome Access::operator()(const Touch& touch) const {
   if (is_token_void_) return Failure(KW_DETAIL_INVALID_AUTH_TOKEN);
   if (may_all_) return {};
+  looks_ -= std::min(looks_, kFreeLooksPerTouch);
   if (looks_ > looks_max_) return Failure(KW_DETAIL_TOO_MANY_OPS);
   switch (touch.right) {
     case Right::kNone:
@@ -104,7 +109,7 @@ Outcome Access::operator()(const Touch& touch) const {
     case Right::kWriteLease: {
       if (std::ranges::find(written_leases_, touch.lease) != written_leases_.end()) return {};
       const Outcome outcome = NeedLease(&Rights::write, touch.lease);
-      if (outcome.ok()) written_leases_.push_back(touch.lease);
+      if (outcome.ok() && written_leases_.size() < kRememberedLeasesMax) written_leases_.push_back(touch.lease);
       return outcome;
     }
   }

@@ -186,6 +186,19 @@ TEST_F(AccessTest, ALeaseWithAKeyOfEachRoleCostsTheirSumAndNotTheirProduct) {
   EXPECT_EQ(Ask(alice_, renewal), uint32_t{KW_DETAIL_PERMISSION_DENIED});
 }
 
+TEST_F(AccessTest, AUserWithFewRolesMayTouchAnyNumberOfKeys) {
+  GrantRoles(4);
+  const Access access(users_, leases_, alice_);
+  size_t granted = 0;
+
+  for (int i = 0; i < 100'000; ++i) {
+    const std::string key = "k" + std::to_string(1003 - i % 4);
+    granted += access({.right = Right::kWrite, .key = ToSlice(key)}).ok() ? 1 : 0;
+  }
+
+  EXPECT_EQ(granted, 100'000u);
+}
+
 // Or a lease would run out because somebody has got one more role.
 TEST_F(AccessTest, OnlyWhatComesAfterTooManyLooksIsRefused) {
   GrantRoles(100);

@@ -41,7 +41,7 @@ constexpr kw_config_field kClusterFields[] = {
      "stops at once."},
     {"force_new_cluster", "bool", "false",
      "Remove all other members at the next start, after a majority is lost. Acts once; it is ignored from "
-     "then on, until the node has started without it."},
+     "then on, until the node has started without it. A member that ignores it exits if it finds no quorum."},
     {"strict_reconfig_check", "bool", "true",
      "Refuse a membership change that would leave fewer started or reachable voters than a quorum. The "
      "leader's setting applies."},
@@ -76,7 +76,7 @@ constexpr kw_config_field kRaftFields[] = {
 constexpr kw_config_field kLimitsFields[] = {
     {"request_bytes_max", "bytes(1KiB..32MiB)", "1.5MiB",
      "Maximum size of a write request. Requests above 3MiB need cluster version 6."},
-    {"txn_ops_max", "int(1..100000)", "128", "Maximum number of operations in a transaction."},
+    {"txn_ops_max", "int(1..1000000)", "128", "Maximum number of operations in a transaction."},
     {"quota_bytes", "bytes(0..1024TiB)", "2GiB",
      "Store size that raises the NOSPACE alarm. 0 disables the quota."},
     {"auto_disarm", "bool", "true",

@@ -168,7 +168,7 @@ TEST(Config, ReportsEveryErrorInFileOrder) {
       "keyway.toml:6:20: raft.election_timeout: expected a duration from 10ms to 50s, such as "
       "\"100ms\", got \"90s\"\n"
       "keyway.toml:7:1: unknown section [storge], did you mean \"storage\"?\n"
-      "keyway.toml:9:15: limits.txn_ops_max: expected an integer from 1 to 100000, got 0\n"
+      "keyway.toml:9:15: limits.txn_ops_max: expected an integer from 1 to 1000000, got 0\n"
       "keyway.toml:10:15: limits.quota_bytes: expected a size from 0 to 1024TiB, such as "
       "\"64MiB\", got \"9EiB\"\n"
       "keyway.toml:12:9: cluster.state: expected one of \"new\", \"existing\", \"auto\", got \"old\"\n");

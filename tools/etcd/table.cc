@@ -53,7 +53,7 @@ constexpr Flag kFlags[] = {
     {"backend-bbolt-freelist-type", kText, "map", kNothing, kNoBolt},
     {"backend-batch-interval", kDuration, "0s", kNothing, kNoBolt},
     {"backend-batch-limit", kSigned, "0", kNothing, kNoBolt},
-    {"max-txn-ops", kNumber, "128", kOption, "limits.txn_ops_max", "", 1, 100'000},
+    {"max-txn-ops", kNumber, "128", kOption, "limits.txn_ops_max", "", 1, 1'000'000},
     {"max-request-bytes", kNumber, "1572864", kOption, "limits.request_bytes_max", "", 1024, 32 << 20},
     {"max-concurrent-streams", kUint32, "4294967295", kRule,
      "Sets [[api]] max_concurrent_streams. 0 means no limit."},

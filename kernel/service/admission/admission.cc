@@ -42,7 +42,8 @@ bool Admission::MayVisitTooMuch(const kw_txn& txn) const {
 }
 
 // Values may grow before the transaction is applied, so each counts as a request of up to kRequestBytesBase, unless
-// they are larger already. All together are at most as large as the store.
+// they are larger already. All together are at most as large as the store. If limits.txn_ops_max is high, each value counts
+// less, so that the configured number of small values always passes.
 bool Admission::MayCompareTooMuch(const kw_txn& txn, const kw_request* maybe_request) const {
   std::vector<mvcc::KeyRange> compares;
   mvcc::FindComparedValues(txn, &compares);
@@ -50,7 +51,9 @@ bool Admission::MayCompareTooMuch(const kw_txn& txn, const kw_request* maybe_req
   if (maybe_request != nullptr && !Permission(*parts_.state, *maybe_request).ok()) return false;
   const uint64_t store_bytes = parts_.checkpointer->live_bytes() + parts_.checkpointer->unstored_bytes();
   if (compares.size() * store_bytes <= kComparedBytesMax) return false;
-  const size_t value_bytes = std::min(parts_.self->config.request_bytes_max, kRequestBytesBase);
+  const CoreConfig& config = parts_.self->config;
+  const auto value_bytes =
+      std::min<size_t>({config.request_bytes_max, kRequestBytesBase, kComparedBytesMax / (2 * config.txn_ops_max)});
   uint64_t bytes = 0;
   for (const mvcc::KeyRange& range : compares) {
     const size_t keys = parts_.state->mvcc->CountKeys(ToView(range.key), ToView(range.end),

@@ -25,7 +25,7 @@ void SetFlag(bool is_set, Flags flag, Flags* flags) {
 struct TxnDecoder {
   Arena* arena;
   TxnInfo* info;
-  uint32_t elements = 0;
+  size_t elements_left;
 
   Decoded Txn(kw_slice message, kw_txn* out, uint32_t depth);
   Decoded Compare(kw_slice message, kw_cmp* out);
@@ -129,8 +129,9 @@ Decoded TxnDecoder::Txn(kw_slice message, kw_txn* out, uint32_t depth) {
     if (counter.field() <= 3 && counter.Bytes(&element)) ++counts[counter.field()];
   }
   if (!counter.ok()) return Decoded::kMalformed;
-  if (counts[1] + counts[2] + counts[3] > kTxnElementsMax - elements) return Decoded::kTooManyOps;
-  elements += static_cast<uint32_t>(counts[1] + counts[2] + counts[3]);
+  const size_t elements = counts[1] + counts[2] + counts[3];
+  if (elements > elements_left) return Decoded::kTooManyOps;
+  elements_left -= elements;
 
   auto* const cmps = arena->Array<kw_cmp>(counts[1]);
   auto* const then_ops = arena->Array<kw_op>(counts[2]);
@@ -261,7 +262,10 @@ Decoded DecodeDeleteRange(kw_slice message, kw_op* out) {
 }
 
 Decoded DecodeTxn(kw_slice message, Arena* arena, kw_txn* out, TxnInfo* info) {
-  TxnDecoder decoder{arena, info};
+  // A valid compare or operation takes at least four bytes, so this bound refuses only messages that are full of empty
+  // ones. A few of those pass, because the kernel has etcd's errors for them.
+  constexpr size_t kElementBytesMin = 4, kElementsAlwaysAllowed = 1 << 16;
+  TxnDecoder decoder{arena, info, std::max(message.len / kElementBytesMin, kElementsAlwaysAllowed)};
   *out = {};
   return decoder.Txn(message, out, 0);
 }

@@ -10,7 +10,6 @@
 namespace keyway::api_etcd {
 
 inline constexpr uint32_t kTxnDepthMax = 256;
-inline constexpr uint32_t kTxnElementsMax = 1 << 16;
 
 enum class Decoded { kOk, kMalformed, kTooManyOps };
 
@@ -25,7 +24,7 @@ struct TxnInfo {
 Decoded DecodeRange(kw_slice message, kw_range* out, RangeInfo* info);
 Decoded DecodePut(kw_slice message, kw_op* out);
 Decoded DecodeDeleteRange(kw_slice message, kw_op* out);
-// Bounded in depth and in elements; etcd's own limit on operations is the kernel's to check.
+// Limits the depth, and the memory in proportion to the message. The kernel checks the number of operations.
 Decoded DecodeTxn(kw_slice message, Arena* arena, kw_txn* out, TxnInfo* info);
 
 }  // namespace keyway::api_etcd

@@ -199,6 +199,17 @@ TEST(Wire, TooManyOperationsAreRefusedBeforeTheyAreAllocated) {
   EXPECT_EQ(DecodeTxn(Slice(bytes), &arena, &txn, &info), Decoded::kTooManyOps);
 }
 
+TEST(Wire, AnyNumberOfTheSmallestValidOperationsIsDecoded) {
+  std::string bytes;
+  for (int i = 0; i < 200'000; ++i) bytes += std::string("\x12\x02\x22\0", 4);  // An empty nested transaction.
+  Arena arena;
+  kw_txn txn = {};
+  TxnInfo info;
+
+  EXPECT_EQ(DecodeTxn(Slice(bytes), &arena, &txn, &info), Decoded::kOk);
+  EXPECT_EQ(txn.then_count, 200'000u);
+}
+
 TEST(Wire, RandomBytesNeverReadOutOfBounds) {
   std::mt19937 random(42);
   for (int round = 0; round < 20000; ++round) {

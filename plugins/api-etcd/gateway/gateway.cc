@@ -156,13 +156,15 @@ void GatewayCall::CountBody() {
 void GatewayCall::OnBody(std::string_view bytes) {
   if (is_over_ || is_body_over_) return;
   Account& account = connection_->account();
-  // Base64 makes four bytes of three.
-  const size_t bytes_max = connection_->io()->server().options.receive_bytes_max() * 2;
+  // Base64 makes four bytes of three. In a transaction of small operations, the field names take far more than the data.
+  const size_t growth = rpc_ == MethodOf(Rpc::kTxn).path ? 10 : 2;
+  const size_t bytes_max = connection_->io()->server().options.receive_bytes_max() * growth;
   const size_t unsent = call_ == nullptr ? 0 : call_->unsent_bytes();
   if (account.MustRefuse(bytes.size()) || unsent + body_.bytes() + bytes.size() > bytes_max) {
     return Fail({KW_RESOURCE_EXHAUSTED,
                  "the request is too large: a JSON body may have " + std::to_string(bytes_max) +
-                     " bytes, and must fit into the connection's share of client_buffer_bytes"});
+                     " bytes, and must fit into the connection's share of client_buffer_bytes. Send less data, or "
+                     "raise request_bytes_max (--max-request-bytes)"});
   }
   body_.Add(bytes);
   CountBody();

@@ -125,6 +125,9 @@ void RangeStreamHandler::PlanNextChunk(size_t chunk_bytes) {
 
 namespace {
 
+// Only such a range can continue behind the last key of a chunk. Any other is read at once, and sent in several messages.
+bool IsInKeyOrder(const kw_range& range) { return range.sort_target == KW_SORT_KEY; }
+
 Status CheckStreamedRange(const kw_range& range) {
   if (range.key.len == 0) return FromDetail(KW_DETAIL_EMPTY_KEY);
   if (range.sort_order > KW_ORDER_DESCEND || range.sort_target > KW_SORT_VALUE) {
@@ -161,7 +164,6 @@ void RangeStreamHandler::ReadChunks(const kw_range& range, bool is_serializable)
   is_serializable_ = is_serializable;
   if (range_.revision < 0) range_.revision = 0;
   range_.sort_order = KW_ORDER_NONE;
-  range_.sort_target = KW_SORT_KEY;
   chunk_keys_ = kFirstChunkKeys;
   sent_keys_ = 0;
   is_first_ = true;
@@ -177,7 +179,7 @@ void RangeStreamHandler::Ask() {
   request->range.end = call->Keep(end_);
   if (is_serializable_) request->req.flags |= KW_REQ_SERIALIZABLE;
   const bool is_count_only = (range_.flags & KW_RANGE_COUNT_ONLY) != 0;
-  if (!is_count_only && !end_.empty()) {
+  if (!is_count_only && !end_.empty() && IsInKeyOrder(range_)) {
     request->range.limit = chunk_keys_;
     if (range_.limit != 0) {
       request->range.limit = std::min(chunk_keys_, range_.limit - sent_keys_);
@@ -188,7 +190,8 @@ void RangeStreamHandler::Ask() {
 }
 
 void RangeStreamHandler::OnCallDone(Call* call) {
-  if (call->detail == KW_DETAIL_REPLY_TOO_LARGE && chunk_keys_ > 1) {  // The values have become much larger.
+  if (call->detail == KW_DETAIL_REPLY_TOO_LARGE && chunk_keys_ > 1 && IsInKeyOrder(range_)) {
+    // The values have become much larger.
     chunk_keys_ = std::max<int64_t>(chunk_keys_ / 8, 1);
     return Ask();
   }
@@ -207,7 +210,7 @@ void RangeStreamHandler::OnCallDone(Call* call) {
   }
   sent_keys_ += static_cast<int64_t>(result.record_count);
   const bool has_more = (result.flags & KW_RESULT_MORE) != 0 && result.record_count != 0;
-  const bool is_last = !has_more || (range_.limit != 0 && sent_keys_ >= range_.limit);
+  const bool is_last = !has_more || !IsInKeyOrder(range_) || (range_.limit != 0 && sent_keys_ >= range_.limit);
   if (!is_last) {
     kw_record last;
     kw_read_record(result.records[result.record_count - 1], &last);

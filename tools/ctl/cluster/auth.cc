@@ -26,6 +26,10 @@ int CallAndSay(const Context& context, const Method<Request, Response>& method, 
     return Fail(code, client.error() + ": the name has " + std::to_string(new_name.size()) +
                           " bytes, and the limit is " + std::to_string(kNameBytesMax));
   }
+  if (client.status().detail() == KW_DETAIL_REQUEST_TOO_LARGE && new_name.empty()) {
+    return Fail(code, client.error() + ": a role or user may have 256 KiB. Grant a prefix instead of many keys, or "
+                                       "spread the permissions over several roles");
+  }
   if (code != kOk) return client.Report(code);
   return Show(context, response, [&] { PrintRawLine(line); });
 }
