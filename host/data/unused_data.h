@@ -37,6 +37,8 @@ class UnusedData {
   // mark stays, because the node would then refuse to start.
   std::string EndRestore(bool is_complete);
 
+  // Returns whether the store or the log had no files before the plugins started.
+  bool was_empty() const { return !empty_paths_.empty() || !missing_paths_.empty(); }
   // Empties the directories that were empty before. Call it after the plugins have failed to start, and have stopped.
   bool UndoCreation() const;
 

@@ -283,7 +283,7 @@ class Daemon {
 
   int RunCore(core::CoreConfig core, PluginSet* plugins, const DataDirectory& directory,
               const DataSwap& swap) {
-    Readiness readiness(config_, plugins->transport(), &clock_, &logger_);
+    Readiness readiness(config_, plugins->transport(), unused_->was_empty(), &clock_, &logger_);
     const ReplyReaper reaper;
     quota_metrics_.emplace(&metrics_, &*live_);
     thread_metrics_.emplace(&metrics_, &clock_);
@@ -445,6 +445,7 @@ class Daemon {
       live_->FollowMemoryLimit(memory.limit_bytes());
       UpdateOptions(node, readiness->has_notified());
       readiness->Poll(node);
+      if (!readiness->failure().empty()) return Fail(readiness->failure());
       quota_metrics_->Poll(node, clock_.MonoNs());
       thread_metrics_->Poll();
       std::unique_lock lock(mutex_);

@@ -11,7 +11,8 @@ namespace {
 // A service manager that starts the members one after the other must not wait for the first one until it serves: it
 // never would. So one that waits for the others counts as started after this.
 constexpr uint64_t kAloneMaxNs = 10'000'000'000;
-constexpr uint64_t kLookEveryNs = 2'000'000'000;  // For members that are silent.
+constexpr uint64_t kLookEveryNs = 2'000'000'000;       // For members that are silent.
+constexpr uint64_t kForcedWaitBaseNs = 6'000'000'000;  // Four election timeouts are added.
 
 // Returns the status that a service manager shows for a node without a leader.
 std::string WaitingStatus(const SilentMembers::Names& names) {
@@ -22,11 +23,14 @@ std::string WaitingStatus(const SilentMembers::Names& names) {
 
 }  // namespace
 
-Readiness::Readiness(const Config& config, const Role<kw_transport>& transport, Clock* clock, Logger* logger)
+Readiness::Readiness(const Config& config, const Role<kw_transport>& transport, bool is_first_start,
+                     Clock* clock, Logger* logger)
     : name_(config.name),
       clock_(clock),
       logger_(logger),
-      silent_(transport, std::max(kLookEveryNs, 2'000'000 * config.election_ms)) {}
+      silent_(transport, std::max(kLookEveryNs, 2'000'000 * config.election_ms)),
+      forced_wait_ns_(kForcedWaitBaseNs + 4'000'000 * config.election_ms),
+      needs_leader_(config.force_new_cluster && !is_first_start) {}
 
 void Readiness::Poll(core::MemberHandle* node) {
   if (notify_at_ns_ == 0) notify_at_ns_ = clock_->MonoNs() + kAloneMaxNs;
@@ -42,10 +46,33 @@ void Readiness::Poll(core::MemberHandle* node) {
          {"cluster_id", HexId(__atomic_load_n(&state.cluster_id, __ATOMIC_RELAXED))}});
   }
   if (silent_.Look(node, clock_->MonoNs())) ReportSilentMembers(silent_.names());
-  if (!has_notified_ && clock_->MonoNs() > notify_at_ns_) {
+  const bool may_fail = CheckForcedStart(*node);
+  if (!has_notified_ && !may_fail && clock_->MonoNs() > notify_at_ns_) {
     has_notified_ = true;
     TellServiceManager("READY=1\n" + WaitingStatus(silent_.names()));
   }
+}
+
+// A member on which the option has just acted has no other members, so none is silent. A new member waits, as in etcd.
+bool Readiness::CheckForcedStart(const core::MemberHandle& node) {
+  if (node.started_empty() || __atomic_load_n(&node.state()->leader_id, __ATOMIC_RELAXED) != 0)
+    needs_leader_ = false;
+  const SilentMembers::Names& names = silent_.names();
+  if (!needs_leader_ || names.empty()) {
+    silent_since_ns_ = 0;
+    return false;
+  }
+  if (silent_since_ns_ == 0) silent_since_ns_ = clock_->MonoNs();
+  if (clock_->MonoNs() - silent_since_ns_ < forced_wait_ns_) return true;
+  failure_ =
+      "force_new_cluster (--force-new-cluster) did not act, because it was set at the previous start too or "
+      "the data was "
+      "just restored. The member has no quorum without " +
+      (names.silent.empty() ? names.one_way : names.silent) +
+      ". If the option was forgotten, remove it and start all members. To remove the other members, start "
+      "this one "
+      "without the option, stop it, and start it with the option again, or run `keywayctl member recover`";
+  return true;
 }
 
 void Readiness::ReportSilentMembers(const SilentMembers::Names& names) {
