@@ -87,6 +87,10 @@ std::string DataSwap::FinishSetAside() const {
   std::string name;
   std::string fault = ReadNamedFile(marker, 64, &name);
   if (!fault.empty()) return fault;
+  if (std::string path; name == kAsidePrefix) {
+    if (fault = CommitSetAside(&path); !fault.empty()) return fault;
+    name = Path(path).filename();
+  }
   if (!name.starts_with(kAsidePrefix) || name.find('/') != std::string::npos) {
     return marker.string() + " does not name a directory for a removed member's data. Delete that file";
   }

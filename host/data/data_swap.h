@@ -3,6 +3,7 @@
 // DataSwap replaces the store and the log of a node with state = "auto", between two runs of the node.
 //
 //   DATA_DIR/set-aside        A file with a directory name. The data of a removed member is being moved there.
+//                             keyway-etcd writes only "removed-", for which the next free number is chosen.
 //   DATA_DIR/removed-N/       The data of a removed member, as storage/ and log/. A directory that cannot be moved
 //                             there, such as a mount point, gets a subdirectory of this name instead.
 //   DATA_DIR/auto-restoring/  A backup is being restored. A crash leaves the node empty.

@@ -63,7 +63,14 @@ void SetOption(Draft* draft, const Flag& flag, const Given& given) {
             {flag.min, flag.max, flag.kind == Kind::kDuration ? "ms" : flag.unit});
 }
 
-void TakeTable(Draft* draft) {
+// A leftover v2 setting must not stop a member that has data, or that finds its cluster in another way.
+bool IsV2FlagNeeded(const Settings& settings, std::string_view flag, const History& history) {
+  if (history.is_initialized) return false;
+  return flag != "discovery" || !(settings.IsGiven("initial-cluster") || settings.IsGiven("discovery-srv") ||
+                                  settings.IsGiven("discovery-endpoints"));
+}
+
+void TakeTable(Draft* draft, const History& history) {
   for (const auto& [name, given] : draft->settings.given) {
     const Flag& flag = *FindFlag(name);
     const bool is_default = given.value == flag.fallback;
@@ -75,7 +82,9 @@ void TakeTable(Draft* draft) {
         if (!is_default) draft->Warn(name, "no effect: " + std::string(flag.text));
         break;
       case Fate::kRefused:
-        if (!is_default) draft->Fail(given.source + ": " + std::string(flag.text));
+        if (is_default) break;
+        if (IsV2FlagNeeded(draft->settings, name, history)) draft->Fail(given.source + ": " + std::string(flag.text));
+        draft->Warn(name, "no effect: " + std::string(flag.text));
         break;
       case Fate::kRule:
       case Fate::kAnyway:
@@ -380,7 +389,7 @@ Failure MakePlan(Settings* settings, const Outside& outside, Plan* out) {
   Draft draft = {*settings, *out, Toml(outside.base)};
   UnsetOverriddenOptions(&draft);
   CheckRanges(&draft);
-  TakeTable(&draft);
+  TakeTable(&draft, outside.history);
   TakeNode(&draft, outside.base);
   TakeMemoryLock(&draft);
   TakePeerTimeouts(&draft);

@@ -46,6 +46,10 @@ constexpr std::pair<std::string_view, std::string_view> kNestedKeys[] = {
 constexpr std::string_view kStrictGroups[] = {
     "clienttlsinfo.", "peertlsinfo.", "discovery-config.client.secure.", "discovery-config.client.auth."};
 
+// Without these keys, discovery verifies the endpoint's own name, or is refused by the service. Neither opens anything.
+constexpr std::string_view kIgnoredDiscoveryKeys[] = {"discovery-config.client.secure.server-name",
+                                                      "discovery-config.client.auth.token"};
+
 bool IsGroup(const std::string& key) {
   const std::string prefix = key + ".";
   return std::any_of(std::begin(kNestedKeys), std::end(kNestedKeys),
@@ -143,6 +147,12 @@ bool IsMisspeltSecurityKey(const std::string& key, const YamlNode& map) {
 // `key` is in lower case, because etcd matches keys without regard to case.
 std::string TakeEntry(const std::string& key, const YamlNode& node, const std::string& source,
                       Settings* out) {
+  if (std::ranges::count(kIgnoredDiscoveryKeys, key) != 0) {
+    if (!IsUnset(node))
+      out->warnings.push_back(source +
+                              ": no effect: use the service's own name, and a user or a certificate");
+    return "";
+  }
   const Flag* const flag = FlagOfKey(key);
   if (flag == nullptr) {
     const bool is_strict = std::any_of(std::begin(kStrictGroups), std::end(kStrictGroups),

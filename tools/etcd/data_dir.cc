@@ -16,6 +16,7 @@
 #include "config_file.h"
 #include "discovery.h"
 #include "keyway/directory.hpp"
+#include "keyway/entry_names.hpp"
 #include "keyway/files.hpp"
 #include "keyway/owner.hpp"
 #include "keyway/replace_file.hpp"
@@ -34,6 +35,7 @@ constexpr char kDnsFile[] = "/members-of-dns";
 constexpr char kMemberStampFile[] = "/member/keyway-stamp";
 constexpr char kExpectedStampsFile[] = "/member-stamp";
 constexpr char kPlacesFile[] = "/last-places";
+constexpr char kSetAsideFile[] = "/set-aside";
 constexpr size_t kSmallFileBytesMax = 16384;
 
 bool Exists(const std::string& path) {
@@ -133,8 +135,8 @@ std::string DataDir::CheckLinks() const {
   if (::geteuid() != 0) return "";
   const std::string token_file = std::string("/") + kTokenFile;
   const std::initializer_list<const char*> names = {
-      kInitialClusterFile, kDnsFile,           kMemberStampFile, kExpectedStampsFile,
-      token_file.c_str(),  "/fixtures/client", "/fixtures/peer", kPlacesFile};
+      kInitialClusterFile, kDnsFile,         kMemberStampFile, kExpectedStampsFile, token_file.c_str(),
+      "/fixtures/client",  "/fixtures/peer", kPlacesFile,      kSetAsideFile};
   for (const char* name : names) {
     if (std::string fault = FaultOfLinks(path_ + name); !fault.empty()) return fault;
   }
@@ -162,6 +164,16 @@ std::string DataDir::MemberStampPath() const { return path_ + kMemberStampFile; 
 
 bool DataDir::HoldsEtcdData() const {
   return HasEtcdSnapshot(path_ + "/member/snap") || HasEtcdWal(path_ + "/member/wal");
+}
+
+bool DataDir::ForgetDeletedMember() {
+  std::error_code failure;
+  const fs::path member = path_ + "/member";
+  const bool is_deleted =
+      fs::symlink_status(member, failure).type() == fs::file_type::not_found || fs::is_empty(member, failure);
+  sets_data_aside_ = history_.is_initialized && is_deleted && Exists(path_ + kExpectedStampsFile);
+  if (sets_data_aside_) history_ = {};
+  return sets_data_aside_;
 }
 
 std::string DataDir::Check() const {
@@ -229,7 +241,7 @@ std::string DataDir::CheckPlaces(const base_config::BaseConfig& base) const {
 
 void DataDir::SaveForUndo(const Plan& plan) {
   for (const char* name : {"", kExpectedStampsFile, "/member", kMemberStampFile, kInitialClusterFile,
-                           kDnsFile, kPlacesFile, "/fixtures"}) {
+                           kDnsFile, kPlacesFile, kSetAsideFile, "/fixtures"}) {
     undo_.Save(path_ + name);
   }
   undo_.Save(ConfigPath());
@@ -273,6 +285,8 @@ std::string DataDir::Commit(const Plan& plan) {
                       fs::absolute(store_dir_, ignored).string() + "\n" +
                           (base_file_.empty() ? "" : fs::absolute(base_file_, ignored).string()) + "\n");
   }
+  if (error.empty() && sets_data_aside_)
+    error = WriteText(path_ + kSetAsideFile, std::string(entry_names::kSetAsidePrefix));
   if (error.empty()) error = RenewStamp();
   if (!error.empty()) return error;
   if (!history_.is_initialized) undo_.SetNewStore(store_dir_);

@@ -10,12 +10,16 @@
 //   fixtures/             Generated certificates.
 //   member/keyway-stamp   A line with a random stamp, followed by a note for operators.
 //   member-stamp          The stamps that member/keyway-stamp may have, one on each line, then the identities of two files.
+//   set-aside             Asks keywayd to move the store and the log to removed-N. See host/data/data_swap.h.
 //
 // etcd keeps its data in member/, and runbooks delete, move or replace that directory. The stamps reveal this, so that
 // the node refuses to start instead of serving the old data. Each start draws a new stamp. member-stamp lists the old and
 // the new stamp while the other file is replaced, so a crash at any point leaves a matching pair. A directory without
 // member-stamp comes from a restore or from an older version, and is accepted. A restore without --config writes
 // member/keyway-stamp too, so that moving only its member/ is refused.
+//
+// One runbook is followed instead: a member that joins a cluster after member/ was deleted starts empty, and its old data is
+// set aside. Such a member cannot serve an empty store, because it never bootstraps.
 #pragma once
 
 #include <string>
@@ -46,6 +50,9 @@ class DataDir {
   std::string MemberStampPath() const;
   bool HoldsEtcdData() const;
 
+  // If member/ was deleted or emptied since the last start, treats the directory as new, and makes Commit() set the old data
+  // aside. Returns whether it did so.
+  bool ForgetDeletedMember();
   // Refuses data that is in use, the data of a real etcd, data whose member/ directory was removed or replaced, and
   // links planted for root.
   std::string Check() const;
@@ -75,6 +82,7 @@ class DataDir {
   const std::string wal_dir_;
   const std::string base_file_;
   History history_;
+  bool sets_data_aside_ = false;
   StartUndo undo_;
 };
 

@@ -98,7 +98,7 @@ void PrintHelp() {
     std::string text(flag.text);
     if (flag.fate == Fate::kOption) text = DescribeOption(flag);
     if (flag.fate == Fate::kNothing) text = "No effect: " + text + ".";
-    if (flag.fate == Fate::kRefused) text = "Refused: " + text + ".";
+    if (flag.fate == Fate::kRefused) text = "Refused where a new member would need it, and otherwise ignored: " + text + ".";
     std::printf("  --%s '%s'\n    %s\n", std::string(flag.name).c_str(), std::string(flag.fallback).c_str(),
                 text.c_str());
   }
@@ -209,6 +209,13 @@ Failure AskDiscoveryService(Settings settings, const Outside& outside, const Log
   return MakePlan(&settings, outside, plan);
 }
 
+// Returns whether the flags make an empty member join other members, as after `member add`.
+bool JoinsOtherMembers(const Settings& settings) {
+  std::vector<Member> members;
+  return settings.Value("initial-cluster-state") == "existing" && !settings.IsOn("force-new-cluster") &&
+         ParseMembers(settings.Value("initial-cluster"), &members).empty() && members.size() > 1;
+}
+
 // Makes the data directory this process's own, which includes adopting etcd's data. Returns an error text.
 std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* settings, DataDir* data_dir, LogOutputs* log) {
   const std::string path = DataDirOf(*settings);
@@ -220,6 +227,10 @@ std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* set
   };
   const absl::Status adopted = AdoptEtcdData(*settings, outside, *data_dir, prepare, *log);
   if (!adopted.ok()) return "cannot adopt etcd's data in " + path + ": " + std::string(adopted.message());
+  if (JoinsOtherMembers(*settings) && data_dir->ForgetDeletedMember()) {
+    settings->warnings.push_back(path + "/member was removed, so this node joins as a new member, as in etcd. Its old data "
+                                 "moves to a directory removed-N. Delete that directory when you no longer need it");
+  }
   std::string error = data_dir->Check();
   if (error.empty()) error = data_dir->CheckPlaces(outside.base);
   if (error.empty()) data_dir->ActAsOwner();
@@ -305,6 +316,7 @@ int Main(int argc, char** argv) {
   if (!settings.wants_config) {
     const std::string error = TakeDataDir(outside, user_umask, &settings, &data_dir, &log);
     if (!error.empty()) return FailStart(settings, {1, error}, log);
+    outside.history = data_dir.history();
     outside.find_aliases = [&aliases](const std::string& url) { return aliases.Find(url); };
   }
   if (const absl::Status status = ApplyAdoptedMembers(data_dir.history(), &settings); !status.ok()) {

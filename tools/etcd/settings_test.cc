@@ -56,7 +56,7 @@ TEST(GoSyntax, IntegersTakeEveryBaseAndUnderscores) {
        {"", "-1", "+1", "08", "1e3", " 1", "1_", "_1", "1__0", "0x", "18446744073709551616"}) {
     EXPECT_HAS(Translate({"--max-txn-ops=" + text}), "exit 2: invalid value") << text;
   }
-  EXPECT_HAS(Translate({"--max-txn-ops=18446744073709551615"}), "txn_ops_max = 100000 ");
+  EXPECT_HAS(Translate({"--max-txn-ops=18446744073709551615"}), "txn_ops_max = 1000000 ");
   EXPECT_HAS(Translate({"--quota-backend-bytes=+0x400"}), "quota_bytes = 1024 ");
   EXPECT_HAS(Translate({"--quota-backend-bytes=-9223372036854775808"}), "quota_bytes = 0 ");
   EXPECT_HAS(Translate({"--quota-backend-bytes=9223372036854775808"}), "exit 2");
@@ -200,7 +200,7 @@ TEST(Security, NoFormOfTheFileDropsClientAuthentication) {
   for (const char* body : {"client-transport-security: [{client-cert-auth: true}]",
                            "client-transport-security: {client-cert-auth: {enabled: true}}",
                            "client-transport-security: {client-cert-auth: ''}",
-                           "discovery-config: {client: {secure: {server-name: a}}}"}) {
+                           "discovery-config: {client: {secure: {cacrt: a}}}"}) {
     EXPECT_HAS(TranslateFile(body), "exit 1") << body;
   }
   EXPECT_HAS(TranslateFile(
@@ -271,6 +271,21 @@ TEST(InitialCluster, FlagsCannotBreakARestart) {
   EXPECT_HAS(Translate({"--name=renamed"}, {}, outside), "state = \"existing\"");
   outside.history.accepted_token = "accepted";
   EXPECT_HAS(Translate({"--name=a", "--initial-cluster-token=other"}, {}, outside), "token = \"accepted\"");
+}
+
+TEST(InitialCluster, LeftoverDiscoverySettingsStopOnlyANewMemberThatNeedsThem) {
+  Outside restart;
+  restart.history.is_initialized = true;
+  for (const std::string variable : {"ETCD_DISCOVERY=https://example.test/token", "ETCD_PROXY=on"}) {
+    EXPECT_HAS(Translate({}, {variable}), "exit 1") << variable;
+    EXPECT_HAS(Translate({}, {variable}, restart), "no effect") << variable;
+  }
+  const Args listed = {"--name=a", "--initial-cluster=a=http://a:1"};
+  EXPECT_HAS(Translate(listed, {"ETCD_DISCOVERY=https://example.test/token"}), "no effect");
+  EXPECT_HAS(Translate(listed, {"ETCD_PROXY=on"}), "exit 1");
+  for (const char* key : {"secure: {server-name: a}", "auth: {token: t}"}) {
+    EXPECT_HAS(TranslateFile(std::string("discovery-config: {client: {") + key + "}}"), "no effect") << key;
+  }
 }
 
 TEST(InitialCluster, FormsOfTheMemberList) {

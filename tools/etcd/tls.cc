@@ -184,7 +184,8 @@ void TakeClientVerification(Draft* draft) {
   for (const std::string_view flag :
        FlagsInUse(*draft, {"client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname"})) {
     draft->Fail(draft->Source(flag) +
-                " cannot be enforced, because clients need no certificate. Set --trusted-ca-file");
+                " cannot be enforced, because clients need no certificate. Remove it, or give every client a "
+                "certificate and set --trusted-ca-file");
   }
 }
 
@@ -262,12 +263,13 @@ void TakePeerAutoTls(Draft* draft) {
   if (draft->plan.initial_cluster.token == FindFlag("initial-cluster-token")->fallback) {
     draft->Warn(
         "peer-auto-tls",
-        "anyone who knows the cluster token can act as a member; set a secret --initial-cluster-token");
+        "anyone who knows the cluster token can act as a member; set a secret --initial-cluster-token, which must be "
+        "the same on all members, also on those that join later");
   }
   for (const std::string_view flag :
        FlagsInUse(*draft, {"peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})) {
     draft->Fail(draft->Source(flag) + " cannot be enforced with the generated certificates of " + source +
-                ". Set --peer-cert-file and --peer-key-file");
+                ". Remove it, or set --peer-cert-file and --peer-key-file");
   }
   // Without a TLS listener the CA protects nothing in any case, and TakePeerTls() has warned about that.
   if (draft->settings.IsGiven("peer-trusted-ca-file") && HasTls(draft->settings.List("listen-peer-urls"))) {

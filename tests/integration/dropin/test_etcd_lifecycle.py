@@ -13,6 +13,7 @@ import pytest
 from harness import paths, peers, pki, releases
 from harness.client import Client
 from harness.cluster import free_port, wait_until
+from harness.ctl import run_keywayctl
 from harness.launcher import KEYWAY_ETCD, Launched
 
 JOINED = "established TCP streaming connection with remote peer"
@@ -143,6 +144,60 @@ def test_a_deleted_member_directory_is_refused(stopped):
     (stopped.data_dir / "member-stamp").unlink()  # The message offers this.
     stopped.start().wait_ready()
     assert stopped.values() == [b"v"]
+
+
+def join_as_voter(leader, joiner):
+    """Deletes only `member`, as runbooks and cluster managers do."""
+    added = leader.ctl("member", "add", joiner.name, "--learner", f"--peer-urls={joiner.peer_url}")
+    shutil.rmtree(joiner.data_dir / "member", ignore_errors=True)
+    joiner.start(f"--initial-cluster={leader.entry},{joiner.entry}", "--initial-cluster-state=existing")
+    member_id = re.search(r"Member +([0-9a-f]+) added", added)[1]
+    promote = [f"--endpoints={leader.endpoint}", "member", "promote", member_id]
+    wait_until("the promotion", lambda: run_keywayctl(*promote, code=None, env={}).returncode == 0)
+
+
+@pytest.mark.slow
+def test_a_member_joins_again_after_only_its_member_directory_was_deleted(member):
+    a, b = member("a"), member("b")
+    a.start().wait_ready()
+    for value in ("first", "second"):
+        a.ctl("put", "k", value)
+        join_as_voter(a, b)
+        wait_until("b has the data", lambda value=value: b.values() == [value.encode()])
+        for one in (b, a):
+            one.run.kill()
+        a.start().wait_for("recovered").kill()
+        a.start("--force-new-cluster").wait_ready()
+
+    assert "joins as a new member" in b.run.output()
+    assert any((b.data_dir / "removed-1/storage").iterdir()) and not (b.data_dir / "set-aside").exists()
+
+
+@pytest.mark.slow
+def test_a_repeated_force_new_cluster_exits_without_a_quorum_and_splits_nothing(member):
+    a, b, new = member("a"), member("b"), member("new")
+    new.start("--force-new-cluster", f"--initial-cluster={new.entry},{member('absent').entry}")
+    a.start().wait_ready().kill()
+    a.start("--force-new-cluster").wait_ready()
+    join_as_voter(a, b)
+    a.ctl("put", "k", "v")
+    for one in (b, a):
+        one.run.kill()
+
+    assert a.start("--force-new-cluster").wait_exit() == 1
+
+    assert "start this one without the option" in a.run.output() and b.peer_url in a.run.output()
+    assert new.run.process.poll() is None  # A first start waits for the other initial members.
+    # After a power cut, a supervisor restarts the member, and the other one returns.
+    b.start()
+    a.start("--force-new-cluster").wait_ready()
+    assert len(a.ctl("member", "list").splitlines()) == 2
+    # The other member is lost, and the operator follows the message.
+    for one in (b, a):
+        one.run.kill()
+    a.start().wait_for("waiting_for_majority").kill()
+    a.start("--force-new-cluster").wait_ready()
+    assert len(a.ctl("member", "list").splitlines()) == 1 and a.values() == [b"v"]
 
 
 def test_an_older_copy_of_the_member_directory_is_refused(stopped, tmp_path):
