@@ -258,9 +258,12 @@ void PluginSet::CheckAuthenticators(std::vector<ConfigError>* errors) {
     if ((kinds & KW_KNOWS(KW_EVIDENCE_X509)) != 0) {
       has_certificates = true;
       if (final_verifier != nullptr) {
+        const std::string remedy = (kinds & KW_AUTH_CHAINS) != 0
+                                       ? "move this section before that of " + final_verifier->plugin
+                                       : "remove one of these sections";
         fail(absl::StrCat(section.plugin, " and ", final_verifier->plugin, " (line ",
                           final_verifier->place.line, ") both authenticate certificates, and ",
-                          final_verifier->plugin, " passes none on; remove one of these sections"));
+                          final_verifier->plugin, " passes none on; ", remedy));
       }
       if ((kinds & KW_AUTH_CHAINS) == 0) final_verifier = &section;
     }

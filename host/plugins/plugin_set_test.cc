@@ -18,6 +18,7 @@ std::string history;
 std::string fails_create, fails_start, throws_start, lacks_function;
 const kw_host* last_host = nullptr;
 const void* kernel_in_create = nullptr;  // What the last one got when it asked for it.
+bool maps_certificates = false;          // r-tokens is a chaining authenticator of certificates instead.
 
 struct Recorder {
   kw_plugin plugin;
@@ -99,7 +100,9 @@ const void* TableOf(const std::string& name) {
   if (name == "r-log") return lacks_function == name ? &without_reset : &log_store;
   if (name == "r-transport") return &transport;
   if (name == "r-auth") return &auth;
-  if (name == "r-tokens") return &tokens;
+  static kw_authenticator mapper = auth;
+  mapper.caps = KW_KNOWS(KW_EVIDENCE_X509) | KW_AUTH_CHAINS;
+  if (name == "r-tokens") return maps_certificates ? &mapper : &tokens;
   if (name == "r-metrics") return &metrics;
   return &api;
 }
@@ -424,6 +427,13 @@ TEST_F(PluginSetTest, AuthenticatorThatNoCertificateReachesIsRefused) {
       errors_,
       "keyway.toml:19:1: auth[1].plugin: r-auth and r-auth (line 17) both authenticate certificates, and "
       "r-auth passes none on; remove one of these sections\n");
+}
+
+TEST_F(PluginSetTest, ChainingAuthenticatorBehindTheLastOneMustMove) {
+  maps_certificates = true;
+  Load(WithAuth(std::string(kAuth) + kTokens));
+  maps_certificates = false;
+  EXPECT_TRUE(errors_.ends_with("r-auth passes none on; move this section before that of r-auth\n")) << errors_;
 }
 
 TEST_F(PluginSetTest, AuthenticatorThatNobodyCanAskIsRefused) {

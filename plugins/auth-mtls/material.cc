@@ -54,7 +54,8 @@ bool ComesFrom(X509_CRL* list, const Material& material, const std::string& own_
 }
 
 Fault StrayList(const Files& files, const std::string& issuer) {
-  return {files.lists, std::string("no CA in ") + files.roots.option + " has signed the CRL of " + issuer};
+  return {files.lists, std::string("no CA in ") + files.roots.option + " has signed the CRL of " + issuer +
+                           ". Use a CRL of the CA that signs the certificates, or remove the option"};
 }
 
 // Converts one or more CRLs in DER to PEM. Returns an empty string if `der` holds anything else.
@@ -123,6 +124,15 @@ std::string WhyOthersRefuse(X509* leaf, const std::string& chain_pem, X509_STORE
          X509_verify_cert_error_string(code);
 }
 
+// Returns whether the system's OpenSSL policy rejects the key of `leaf`, so that no listener could use it.
+bool IsKeyTooSmall(X509* leaf) {
+  const tls::ContextPtr context(SSL_CTX_new(TLS_method()));
+  const bool is_too_small = context != nullptr && SSL_CTX_use_certificate(context.get(), leaf) != 1 &&
+                            ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_EE_KEY_TOO_SMALL;
+  ERR_clear_error();
+  return is_too_small;
+}
+
 // Returns the leaf of a complete chain whose private key matches. Otherwise returns NULL and sets `fault`.
 tls::X509Ptr ReadKeyPair(const File& chain_file, const std::string& chain, const File& key_file,
                          const std::string& key_pem, Fault* fault) {
@@ -138,6 +148,11 @@ tls::X509Ptr ReadKeyPair(const File& chain_file, const std::string& chain, const
   if (leaf == nullptr) return fail(chain_file, kNoCertificate);
   if (!IsWhole(chain, static_cast<size_t>(chain_length), "CERTIFICATE-----"))
     return fail(chain_file, kIncomplete);
+  if (IsKeyTooSmall(leaf.get())) {
+    return fail(chain_file,
+                "the key is too small for the system's OpenSSL policy. Issue a certificate with a larger key, or lower "
+                "SECLEVEL in the file that OPENSSL_CONF names");
+  }
   const tls::BioPtr key_bio = tls::Memory(Slice(key_pem));
   const tls::KeyPtr key(PEM_read_bio_PrivateKey(key_bio.get(), nullptr, &tls::NoPassword, nullptr));
   if (key == nullptr) {

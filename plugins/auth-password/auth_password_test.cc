@@ -211,6 +211,17 @@ TEST(AuthPassword, PasswordIsKnownByItsSeal) {
   EXPECT_NE(member.host.lines().find("password_refused user=alice"), std::string::npos);
 }
 
+TEST(AuthPassword, TheLogExplainsAHashThatIsTooCostly) {
+  Member member;
+  std::string sealed = member.Seal("right");
+  EXPECT_EQ(member.LogIn("wrong", sealed), kNobody);
+  EXPECT_EQ(member.host.lines().find("bcrypt_cost"), std::string::npos);
+
+  EXPECT_EQ(member.LogIn("right", sealed.replace(4, 2, "19")), kNobody);
+
+  EXPECT_NE(member.host.lines().find("bcrypt_cost"), std::string::npos);
+}
+
 TEST(AuthPassword, TheSamePasswordKeepsItsHash) {
   Member member;
   const std::string current = member.Seal("same");

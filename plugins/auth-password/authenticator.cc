@@ -173,9 +173,15 @@ void Authenticator::Answer(const Question& question) {
     return;
   }
   refused_passwords_.Add();
-  log_.Warn("password_refused",
-            {{"user", RedactToken(View(evidence.primary)).substr(0, 512)},
-             {"address", View(evidence.address)}});
+  const std::string_view user = RedactToken(View(evidence.primary)).substr(0, 512);
+  if (IsTooCostly(View(evidence.sealed), options_.bcrypt_cost)) {
+    log_.Warn("password_refused",
+              {{"user", user},
+               {"address", View(evidence.address)},
+               {"hint", "the stored hash has a cost above 18 and bcrypt_cost; raise that option, or set the password again"}});
+  } else {
+    log_.Warn("password_refused", {{"user", user}, {"address", View(evidence.address)}});
+  }
   Refuse(question.completion, KW_UNAUTHENTICATED, "other: unknown user or wrong password");
 }
 

@@ -45,9 +45,10 @@ int CostOf(std::string_view sealed) {
 
 std::string SealPassword(std::string_view password, int cost) { return Hash(password, NewSetting(cost)); }
 
+bool IsTooCostly(std::string_view sealed, int cost) { return CostOf(sealed) > std::max(kCostMax, cost); }
+
 bool IsPassword(std::string_view password, std::string_view sealed, int cost) {
-  const int sealed_cost = CostOf(sealed);
-  const bool is_seal = sealed_cost > 0 && sealed_cost <= std::max(kCostMax, cost);
+  const bool is_seal = CostOf(sealed) > 0 && !IsTooCostly(sealed, cost);
   const std::string hash = Hash(password, is_seal ? std::string(sealed) : NewSetting(cost));
   // crypt_r() ends at a zero byte, so that another password would do.
   const bool is_whole = password.find('\0') == std::string_view::npos;

@@ -17,6 +17,9 @@ inline constexpr int kCostMax = 18;
 // Empty without randomness or memory.
 std::string SealPassword(std::string_view password, int cost);
 
+// Returns whether IsPassword() refuses every password for `sealed`, because computing its hash would take too long.
+bool IsTooCostly(std::string_view sealed, int cost);
+
 // Whether `password` is that of `sealed`. With an empty `sealed` it is not, at the price of `cost`: how long
 // an answer takes does not tell whether there is such a user.
 bool IsPassword(std::string_view password, std::string_view sealed, int cost);

@@ -142,7 +142,7 @@ void Snapshots::Continue(Answer answer) {
   if (source == nullptr) {
     return answer.Fail({KW_ABORTED, 0},
                        "the snapshot was aborted: it was read too slowly, or was idle while other snapshots "
-                       "waited. Restart the download.");
+                       "waited. Restart the download. If the link is slow, save the file on the member's machine.");
   }
   if (at->second.is_reading) {
     return answer.Fail(

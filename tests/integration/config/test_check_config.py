@@ -127,6 +127,16 @@ def test_a_setting_that_cannot_be_enforced_is_an_error(tmp_path, auth, options, 
     assert done.returncode == 2 and error in done.stderr
 
 
+def test_a_key_that_the_system_rejects_is_an_error_with_a_remedy(tmp_path, auth, monkeypatch):
+    policy = tmp_path / "openssl.cnf"
+    sections = "openssl_conf = init\n[init]\nssl_conf = ssl\n[ssl]\nsystem_default = system\n[system]\n"
+    monkeypatch.setenv("OPENSSL_CONF", str(policy))
+    for level, code in ((5, 2), (1, 0)):
+        policy.write_text(f"{sections}CipherString = DEFAULT:@SECLEVEL={level}\n")
+        done = check_config(tmp_path, config_text("a", MEMBERS, LISTEN, auth))
+        assert (done.returncode, "lower SECLEVEL" in done.stderr) == (code, code == 2)
+
+
 def test_port_zero_is_refused_for_a_member_that_others_dial(tmp_path):
     members = {"a": "http://127.0.0.1:0", "b": "http://127.0.0.1:2380"}
     done = check_config(tmp_path, config_text("a", members, ["http://127.0.0.1:2379"]))
