@@ -15,6 +15,7 @@ from harness import oidc, paths, pki
 from harness.auth import log_in
 from harness.client import prefix_end, rpc
 from harness.cluster import wait_settled, wait_until
+from harness.ctl import run_ctl
 from harness.oidc_users import (
     DENIED,
     STATIC,
@@ -37,6 +38,23 @@ AUDIT = ["[[observer]]", 'plugin = "audit-file"', 'log = ["reads", "writes", "wa
 @pytest.fixture
 def key(tmp_path):
     return oidc.Key(tmp_path, "first")
+
+
+def test_a_support_bundle_is_private_and_has_no_identity_rules(make_cluster, key, tmp_path):
+    cluster = make_cluster(2, start=False)
+    for node in cluster:
+        rules = {"name_roles": [f"{node.name}@example.com=a"], "required_claims": ["email=c@example.com"]}
+        lines = [*node.auth_section(), *static_section(tmp_path, key, **rules)]
+        node.auth_section = lambda lines=lines: lines
+    a, _ = cluster.start()
+    run_ctl(a, "settings", "set", "auth-oidc.group_roles", '["team@example.com=root"]')
+    file = tmp_path / "bundle.tar"
+
+    run_ctl(a, "support-bundle", file, umask=0)
+
+    assert file.stat().st_mode & 0o777 == 0o600
+    assert b"example.com=" not in file.read_bytes() and b"c@example" not in file.read_bytes()
+    assert b"differ in auth-oidc.name_roles" in file.read_bytes()
 
 
 def test_roles_travel_with_the_command_although_the_members_map_differently(make_cluster, key, tmp_path):

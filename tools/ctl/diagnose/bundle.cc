@@ -1,11 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // support-bundle: a tar file of what helps somebody else to find out what is wrong. It has no keys, no values and no
-// secrets: what an option named like one holds is left out, and so is what a URL has before its host.
+// secrets: what an option named like one holds is left out, and so is what a URL has before its host. The rules for
+// identities are left out too, because they name people.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
 #include <array>
 #include <cstdio>
 #include <cstring>
 #include <ctime>
+#include <map>
 
 #include "commands.h"
 #include "client/http_get.h"
@@ -50,8 +56,10 @@ class Tar {
   }
 
   bool WriteTo(const std::string& path) const {
-    std::FILE* const file = std::fopen(path.c_str(), "wbx");
-    if (file == nullptr) return false;
+    const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0) return false;
+    std::FILE* const file = ::fdopen(fd, "wb");
+    if (file == nullptr) return ::close(fd), false;
     const std::string end(1024, '\0');
     const bool is_written = std::fwrite(bytes_.data(), 1, bytes_.size(), file) == bytes_.size() &&
                             std::fwrite(end.data(), 1, end.size(), file) == end.size();
@@ -71,6 +79,37 @@ bool IsSecret(std::string name) {
   return false;
 }
 
+// `name` is an option, or a setting such as "auth-oidc.name_roles".
+bool NamesIdentities(std::string_view name) {
+  constexpr std::string_view kOptions[] = {"group_roles", "name_roles", "name_users", "required_claims", "allowed_cns"};
+  return std::ranges::count(kOptions, name.substr(name.rfind('.') + 1)) != 0;
+}
+
+// Replaces each distinct text by a number, so that the findings still show which members differ.
+void HideIdentityRules(Survey* survey) {
+  std::map<std::string, size_t> numbers;
+  const auto hide = [&numbers](std::string* text) {
+    if (text->empty() || *text == "[]") return;
+    const size_t number = numbers.emplace(*text, numbers.size() + 1).first->second;
+    *text = "(left out " + std::to_string(number) + ")";
+  };
+  for (MemberView& member : survey->members) {
+    for (keywaypb::PluginInfo& plugin : member.plugins) {
+      for (keywaypb::PluginOption& option : *plugin.mutable_options()) {
+        if (!NamesIdentities(option.key())) continue;
+        for (std::string& value : *option.mutable_values()) hide(&value);
+      }
+    }
+  }
+  for (keywaypb::Setting& setting : *survey->settings.mutable_settings()) {
+    if (!NamesIdentities(setting.name())) continue;
+    hide(setting.mutable_cluster_value());
+    for (keywaypb::MemberSetting& member : *setting.mutable_members()) {
+      for (std::string* text : {member.mutable_value(), member.mutable_file_value(), member.mutable_error()}) hide(text);
+    }
+  }
+}
+
 // "https://user:password@host" loses what is between "//" and "@".
 std::string WithoutUser(const std::string& text) {
   const size_t begin = text.find("://"), at = text.find('@');
@@ -83,7 +122,8 @@ Json WithoutSecrets(const Json& json) {
   if (!json.is_structured()) return json;
   Json out = json;
   // An option is an object of its name and its value.
-  const bool is_secret = json.is_object() && json.contains("key") && IsSecret(json.value("key", ""));
+  const std::string key = json.is_object() ? json.value("key", "") : "";
+  const bool is_secret = IsSecret(key) || NamesIdentities(key);
   for (auto& [name, value] : out.items()) {
     const bool is_hidden = (is_secret && name == "value") || (json.is_object() && IsSecret(name));
     value = is_hidden ? Json("(left out)") : WithoutSecrets(value);
@@ -107,6 +147,7 @@ int RunBundle(const Context& context, const Arguments& arguments) {
   const std::string path = arguments.empty() ? folder + std::string(".tar") : arguments[0];
   Survey survey;
   if (const int code = TakeSurvey(context, &survey); code != kOk) return code;
+  HideIdentityRules(&survey);
   const std::vector<MemberView>& members = survey.members;
   Tar tar(folder);
   tar.Add("doctor.json", doctor::FormatFindings(doctor::Diagnose(survey).findings).dump(2) + "\n");
