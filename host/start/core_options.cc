@@ -6,6 +6,7 @@
 #include <cstdint>
 
 #include "host/common/environment.h"
+#include "host/common/generated_config.h"
 #include "host/common/machine_defaults.h"
 #include "host/start/client_urls.h"
 #include "kernel/base/check.h"
@@ -67,6 +68,11 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.policy.learners_max = config.policy.learners_max;
   core.policy.is_read_replica = config.policy.is_read_replica;
   core.policy.start.joins_only = start.joins_only;
+  core.policy.start.adopts_etcd_data = IsVariableTrue(kLauncherAdoptsVariable);
+  for (const Config::KernelSection& section : config.kernel_sections) {
+    if (section.label == "cluster")
+      core.policy.start.standby_peer_urls = section.options.Strings("standby_peer_urls");
+  }
   core.policy.site = config.policy.site;
   core.policy.leader_priority = config.policy.leader_priority;
   core.digest_interval_ms = config.digest_interval_ms;

@@ -56,6 +56,9 @@ constexpr kw_config_field kClusterFields[] = {
      "The leader transfers leadership to a voter with a higher priority, once that voter has caught up."},
     {"join_only", "bool", "false",
      "With state = auto: never bootstrap a new cluster. Set it on the members of a standby site."},
+    {"standby_peer_urls", "strings", "[]",
+     "With state = auto: the peer URLs of the standby members and read replicas. An empty node does not "
+     "bootstrap a cluster if one of them responds as a member. It does not wait for those that are down."},
     {"finalize_after", "duration(0..315360000000)", "24h",
      "Finalize an upgrade once all members have run the new release for this long. The longest setting of "
      "all members applies. 0s on any member means that only `keywayctl cluster finalize` finalizes."},
@@ -200,6 +203,7 @@ struct UrlOption {
   const char* tls_role;  // Of an encrypted one; see keyway/authenticator.h.
 };
 constexpr UrlOption kUrlOptions[] = {{"cluster", "members", "member_urls", "peer-client"},
+                                     {"cluster", "standby_peer_urls", "member_urls", "peer-client"},
                                      {"transport", "listen_urls", "listen_urls", "peer-server"},
                                      {"api", "listen", nullptr, "client-server"},
                                      {"api", "http_listen", nullptr, "client-server"},
@@ -381,6 +385,10 @@ class Checker {
     if (start.joins_only && cluster.Text("state") == "new") {
       Fail(PlaceOf("cluster", "join_only"), "cluster.join_only: needs state = \"auto\" or \"existing\"");
     }
+    if (!cluster.Strings("standby_peer_urls").empty() && cluster.Text("state") == "new") {
+      Fail(PlaceOf("cluster", "standby_peer_urls"),
+           "cluster.standby_peer_urls: needs state = \"auto\" or \"existing\"");
+    }
     if (!start.restore_from.empty() && !start.is_auto) {
       Fail(PlaceOf("cluster", "restore_from"),
            "cluster.restore_from: needs state = \"auto\"; otherwise run `keywayctl snapshot restore`");
@@ -436,6 +444,12 @@ class Checker {
       for (const RawValue& value : cluster->values) {
         if (value.path.front() == "members") CheckMember(value);
       }
+    }
+    for (const Config::KernelSection& section : config_.kernel_sections) {
+      const size_t standbys = section.options.Strings("standby_peer_urls").size();
+      if (standbys == 0 || config_.members.size() + standbys <= kMembersMax) continue;
+      Fail(PlaceOf("cluster", "standby_peer_urls"), "cluster.standby_peer_urls: more than " +
+                                                        std::to_string(kMembersMax) + " members and standbys");
     }
     if (config_.name.empty()) return;
     auto self = std::find_if(config_.members.begin(), config_.members.end(),
@@ -551,7 +565,7 @@ class Checker {
     // Nobody dials the only member of a new cluster, so the system may choose its port.
     const bool is_undialed_member = config_.members.size() == 1 && !config_.join_existing &&
                                     !config_.policy.start.is_auto && url.ends_with(":0");
-    const bool is_dialed = option.key == "members" && !is_undialed_member;
+    const bool is_dialed = option.section == "cluster" && !is_undialed_member;
     if (option.demand != nullptr && !IsPeerUrl(url, is_dialed)) {
       return Fail(place, label + ": expected a URL such as \"http://10.0.0.1:2380\", got " + quoted);
     }

@@ -59,7 +59,7 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
   Reader reader(bytes);
   FrameHeader header;
   if (!DecodeFrameHeader(&reader, &header)) return;
-  if (!is_fenced() && lifecycle_.TakeDiscoveryFrame(header.kind, raft_ != nullptr, &reader)) return;
+  if (lifecycle_.TakeDiscoveryFrame(header.kind, raft_ != nullptr, is_fenced(), &reader)) return;
   if (header.from == 0) return;
   const bool is_joining = peer == 0 && header.kind == FrameKind::kHello;  // It only tries the name yet.
   if (header.from != peer && !is_joining) return;

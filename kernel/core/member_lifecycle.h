@@ -18,12 +18,14 @@ namespace keyway::core {
 
 struct MemberLifecycle {
   // Handles a frame of discovery_wire.h, and returns false for any other kind. `is_member`: this node has a member ID.
-  bool TakeDiscoveryFrame(FrameKind kind, bool is_member, Reader* reader) {
+  // A fenced member only tells empty nodes that the cluster exists.
+  bool TakeDiscoveryFrame(FrameKind kind, bool is_member, bool is_fenced, Reader* reader) {
     if (kind == FrameKind::kDiscoveryRequest) {
-      if (const auto request = DecodeDiscoveryRequest(reader); request.has_value()) {
+      const auto request = DecodeDiscoveryRequest(reader);
+      if (request.has_value() && (!is_fenced || request->member_id == 0)) {
         is_member ? join_requests.OnRequest(*request) : discovery.OnRequest(*request);
       }
-    } else if (kind == FrameKind::kDiscoveryReply) {
+    } else if (kind == FrameKind::kDiscoveryReply && !is_fenced) {
       if (const auto reply = DecodeDiscoveryReply(reader); reply.has_value()) {
         is_member ? probe.OnReply(*reply) : discovery.OnReply(*reply);
       }
@@ -34,7 +36,7 @@ struct MemberLifecycle {
   void Tick(bool is_fenced) {
     failover.Tick();
     fence.Tick();
-    if (is_fenced) return;  // It must not give up its data, whatever the other members say.
+    if (is_fenced) return join_requests.Tick();  // It must not give up its data, whatever the others say.
     discovery.Tick();
     probe.Tick();
     join_requests.Tick();

@@ -9,7 +9,7 @@ add_library(keyway_replica STATIC
   peers/peer_port.cc peers/peer_wire.cc peers/peers.cc
   membership/cluster_probe.cc membership/discovery.cc membership/discovery_wire.cc membership/farewells.cc
   membership/fence.cc membership/incarnations.cc membership/joining.cc membership/judge.cc membership/roster.cc
-  membership/safe_stop.cc
+  membership/bootstrap_rule.cc membership/safe_stop.cc
   integrity/damage.cc integrity/digest_marks.cc integrity/scrub.cc integrity/scrub_turns.cc)
 target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)
 keyway_test(NAME replica_test LONG store/index_checkpoint_test.cc SOURCES
@@ -18,6 +18,7 @@ keyway_test(NAME replica_test LONG store/index_checkpoint_test.cc SOURCES
   store/checkpointer_test.cc store/compaction_test.cc store/history_hold_test.cc store/index_checkpoint_test.cc
   snapshot/snapshot_transfer_test.cc
   peers/acquaintance_test.cc peers/peer_wire_test.cc peers/peers_test.cc
+  membership/bootstrap_rule_test.cc
   membership/discovery_wire_test.cc membership/joining_test.cc membership/judge_test.cc membership/roster_test.cc
   integrity/damage_test.cc integrity/scrub_test.cc integrity/scrub_turns_test.cc log/log_lane_test.cc
   LIBS keyway_replica)

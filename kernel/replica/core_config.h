@@ -59,6 +59,8 @@ struct StartPolicy {
   bool restores_backup = false;      // A new cluster starts from [cluster] restore_from.
   bool joins_only = false;           // [cluster] join_only: the node never bootstraps a cluster.
   bool was_removed = false;          // A removed member's data was set aside here, so the node only joins.
+  bool adopts_etcd_data = false;     // --adopt-etcd-data: the cluster has existed, so the node only joins.
+  std::vector<std::string> standby_peer_urls;  // Where the members that are not initial ones may run.
   // For the process that restores that backup: Discovery::incarnations() of the node that runs it.
   std::map<std::string, uint64_t> restore_incarnations;
   // With [cluster] initial_auth: the sealed password of the root user, or an empty string for no password.

@@ -8,6 +8,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/engine/format1.h"
 #include "kernel/replica/log/log_owner.h"
+#include "kernel/replica/membership/bootstrap_rule.h"
 #include "kernel/replica/membership/replace_hint.h"
 #include "kernel/replica/snapshot/restored_state.h"
 #include "kernel/replica/snapshot/staged_snapshot.h"
@@ -16,6 +17,13 @@
 #include "keyway/crc32c.h"
 
 namespace keyway::core {
+namespace {
+
+bool MustWaitForCluster(const CoreConfig& config) {
+  return DecideBootstrap(config).verdict == BootstrapVerdict::kWait;
+}
+
+}  // namespace
 
 raft::InitialState MakeBootstrapLog(const Membership& members) {
   raft::InitialState log;
@@ -64,7 +72,7 @@ bool Recovery::Run(Recovered* out, std::string* error) {
                  "the log is empty, but the store is not. Check [log] dir and that its disk is mounted. If "
                  "both are right, the log was lost, including votes and acknowledged entries") +
              kReplaceHint;
-  } else if (log_.IsNew() && !meta.applied.has_value() && !config.join_existing && !meta.is_installing) {
+  } else if (log_.IsNew() && !meta.applied.has_value() && !MustWaitForCluster(config) && !meta.is_installing) {
     is_done = Bootstrap(error);  // The first start ended between the identity and the first entry.
   } else {
     is_done = Restart(error);
@@ -124,7 +132,7 @@ bool Recovery::BeginNew(std::string* error) {
     return false;
   }
   self_->identity.incarnation = self_->random() | 1;
-  if (!self_->config.join_existing) return Bootstrap(error);
+  if (!MustWaitForCluster(self_->config)) return Bootstrap(error);
   out_.is_waiting = true;
   Log(self_->logger, KW_LOG_INFO, "waiting_for_cluster", {{"name", self_->config.name}});
   return WriteIdentity(error);
@@ -207,13 +215,17 @@ bool Recovery::RestartUnnamed(std::string* error) {
   if (log_.IsUnused() && !log_.IsNew()) {
     if (!log_.Append({}, {.term = log_.hard_state().term}, error) || !log_.Reset(0, 0, error)) return false;
   }
-  if (!self_->config.join_existing && log_.IsNew()) return Bootstrap(error);
+  if (!MustWaitForCluster(self_->config) && log_.IsNew()) return Bootstrap(error);
   out_.is_waiting = true;
   return true;
 }
 
 // A new cluster: every initial member writes the same first entry.
 bool Recovery::Bootstrap(std::string* error) {
+  if (BootstrapDecision decision = DecideBootstrap(self_->config); decision.verdict != BootstrapVerdict::kBootstrap) {
+    *error = std::move(decision.reason);
+    return false;
+  }
   Membership membership;
   if (!membership.Bootstrap(self_->config.initial_members, self_->config.cluster_token).ok()) {
     *error = "[cluster.members] lists a peer URL twice, or a URL that is not of the form http(s)://host:port";

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_join.h"
+#include "kernel/replica/membership/bootstrap_rule.h"
 
 namespace keyway::core {
 
@@ -19,7 +20,8 @@ std::vector<std::string> OwnPeerUrls(const CoreConfig& config) {
 
 bool BootstrapsCluster(const CoreConfig& config, uint64_t cluster_id) {
   Membership configured;
-  return !config.join_existing && configured.Bootstrap(config.initial_members, config.cluster_token).ok() &&
+  return DecideBootstrap(config).verdict == BootstrapVerdict::kBootstrap &&
+         configured.Bootstrap(config.initial_members, config.cluster_token).ok() &&
          configured.cluster_id() == cluster_id;
 }
 

@@ -29,6 +29,7 @@
 #include "restart_check.h"
 #include "subprocess.h"
 #include "toml.h"
+#include "host/common/generated_config.h"
 #include "host/common/installation.h"
 #include "text/calendar_time.h"
 
@@ -337,6 +338,7 @@ int Main(int argc, char** argv) {
   }
   log.Export(plan.log_rotation ? &*plan.log_rotation : nullptr);
   ExportRestartInputs(arguments, settings, outside.base, data_dir);
+  setenv(kLauncherAdoptsVariable, settings.IsOn("adopt-etcd-data") ? "true" : "false", 1);
   const int exit_code = BecomeNode(plan, data_dir, argv);
   data_dir.Rollback();
   return exit_code;

@@ -211,8 +211,8 @@ constexpr Flag kFlags[] = {
     {"base-config", kText, "", kRule,
      "Reads a keyway.toml for the options that no flag sets. It also works with --config-file. etcd lacks it."},
     {"adopt-etcd-data", kBool, "false", kRule,
-     "Takes over etcd's data in --data-dir once every voter runs Keyway. Without such data it has no effect. It also "
-     "works with --config-file. etcd lacks it."},
+     "Takes over etcd's data in --data-dir once every voter runs Keyway. With this flag, a member without "
+     "data may join a cluster, but never bootstraps one. It also works with --config-file. etcd lacks it."},
     {"version", kBool, "false", kRule, "Prints the version and exits."},
     // Of older versions, beside those --experimental-X that --X has replaced.
     {"experimental-initial-corrupt-check", kBool, "false", kAnyway, kDigests},

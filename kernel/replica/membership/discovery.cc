@@ -2,6 +2,7 @@
 #include "kernel/replica/membership/discovery.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "kernel/base/check.h"
@@ -21,8 +22,6 @@ constexpr uint64_t kSameReasonLogMs = 10'000;
 void AppendName(const std::string& name, std::string* list) {
   list->append(list->empty() ? "" : ", ").append(name);
 }
-
-bool OnlyJoins(const MemberPolicy& policy) { return policy.is_read_replica || policy.start.joins_only; }
 
 }  // namespace
 
@@ -72,10 +71,10 @@ void Discovery::Tick() {
   UpdateProposal();
   MaybeBootstrap();
   if (is_bootstrapping_ || !HasListened(self) || self.now_ms() < logged_ms_ + kNewReasonLogMs) return;
-  std::string reason = ExplainWait();
+  const std::string& reason = decision_.reason;
   if (reason == logged_reason_ && self.now_ms() < logged_ms_ + kSameReasonLogMs) return;
   Log(self.logger, KW_LOG_WARN, "waiting_for_cluster", {{"name", self.config.name}, {"reason", reason}});
-  logged_reason_ = std::move(reason);
+  logged_reason_ = reason;
   logged_ms_ = self.now_ms();
 }
 
@@ -88,6 +87,12 @@ void Discovery::StartPolling() {
     std::vector<std::string> urls = member.peer_urls;
     (void)NormalizeUrls(&urls);  // The transport reports a URL that it cannot use.
     if (member.name != config.name) AddTarget(member.name, std::move(urls));
+  }
+  for (const std::string& url : config.policy.start.standby_peer_urls) {
+    const auto has_url = [&url](const InitialMember& member) {
+      return std::ranges::count(member.peer_urls, url) != 0;
+    };
+    if (std::ranges::none_of(config.initial_members, has_url)) AddUnlistedTarget({url}, /*is_standby=*/true);
   }
   parts_.peers->Update();
 }
@@ -107,10 +112,11 @@ void Discovery::AddTarget(std::string name, std::vector<std::string> urls) {
   target.nonce = parts_.self->random();
 }
 
-void Discovery::AddUnlistedTarget(const std::vector<std::string>& urls) {
+void Discovery::AddUnlistedTarget(const std::vector<std::string>& urls, bool is_standby) {
   const bool is_polled = std::ranges::find(targets_, urls, &Target::urls) != targets_.end();
   if (urls.empty() || is_polled || targets_.size() >= kDiscoveryTargetsMax) return;
   AddTarget("", urls);
+  targets_.back().is_standby = is_standby;
   parts_.peers->Update();
 }
 
@@ -154,7 +160,7 @@ void Discovery::OnRequest(const DiscoveryRequest& request) {
   reply.nonce = request.nonce;
   reply.cluster_id = proposal_;
   reply.incarnation = parts_.self->identity.incarnation;
-  reply.settings = OnlyJoins(parts_.self->config.policy) ? 0 : settings_;
+  reply.settings = MayOnlyJoin(parts_.self->config) ? 0 : settings_;
   const uint64_t alias = KW_PEER_ALIAS_MIN + static_cast<uint64_t>(target - targets_.begin());
   parts_.port->Send(alias, KW_LANE_CONTROL, EncodeDiscoveryReply(reply));
 }
@@ -163,6 +169,7 @@ void Discovery::OnReply(DiscoveryReply reply) {
   const auto target = std::ranges::find(targets_, reply.nonce, &Target::nonce);
   if (target == targets_.end() || is_bootstrapping_ || !IsEmpty()) return;
   const std::vector<std::string> leader_urls = reply.leader_urls;
+  if (target->is_standby) target->standby_cluster = reply.state == ReplyState::kEmpty ? 0 : reply.cluster_id;
   target->reply = std::move(reply);
   target->reply_tick = parts_.self->ticks;
   AddUnlistedTarget(leader_urls);
@@ -172,31 +179,61 @@ void Discovery::OnReply(DiscoveryReply reply) {
 
 // ---- the bootstrap ---------------------------------------------------------------------------------------
 
-// Returns the ID of the only cluster that a reply reports, or else the ID of a new cluster of all initial members, or 0.
-uint64_t Discovery::ChooseProposal() {
+uint64_t Discovery::ReadReplies(PeerEvidence* evidence) {
   const Self& self = *parts_.self;
-  uint64_t existing = 0;
-  bool are_all_empty = !OnlyJoins(self.config.policy) && !self.config.policy.start.was_removed;
   incarnations_ = {{self.config.name, self.identity.incarnation}};
   const DiscoveryReply* from_member = nullptr;
+  std::set<uint64_t> clusters;
   for (const Target& target : targets_) {
+    const bool is_initial = !target.name.empty();
     if (!target.reply.has_value()) {
-      if (!target.name.empty()) are_all_empty = false;
+      if (is_initial) AppendName(target.name + " (" + Joined(target.urls) + ")", &evidence->silent);
     } else if (target.reply->state != ReplyState::kEmpty) {
-      if (existing != 0 && existing != target.reply->cluster_id) return 0;
-      existing = target.reply->cluster_id;
+      if (std::string& status = evidence->join_status;
+          status.find(target.reply->reason) == std::string::npos) {
+        status.append(status.empty() ? "" : "; ").append(is_initial ? target.name : Joined(target.urls));
+        status.append(": ").append(target.reply->reason);
+      }
+      if (target.is_standby) continue;  // See FindOtherClusters().
+      clusters.insert(target.reply->cluster_id);
       if (!target.reply->incarnations.empty()) from_member = &*target.reply;
-    } else if (!target.name.empty()) {
-      are_all_empty = are_all_empty && target.reply->settings == settings_;
+    } else if (is_initial) {
+      if (target.reply->settings != settings_) AppendName(target.name, &evidence->different);
       incarnations_[target.name] = target.reply->incarnation;
     }
   }
   if (from_member != nullptr) incarnations_ = from_member->incarnations;
-  if (existing != 0 || !are_all_empty) return existing;
-  // The other nodes need this node's proposal, so they wait too. The cluster may know only this node's URL.
-  if (!HasListened(self)) return 0;
-  planned_ = PlanMembership(self.config, incarnations_).value_or(Membership()).cluster_id();
-  return IsOtherClusterHeard(planned_) ? 0 : planned_;
+  evidence->has_cluster = !clusters.empty();
+  return clusters.size() == 1 ? *clusters.begin() : 0;
+}
+
+void Discovery::FindOtherClusters(uint64_t own_cluster, PeerEvidence* evidence) const {
+  const Self& self = *parts_.self;
+  const auto is_other = [own_cluster](uint64_t id) { return id != 0 && id != own_cluster; };
+  for (const Target& target : targets_) {
+    if (is_other(target.standby_cluster)) AppendName(Joined(target.urls), &evidence->standbys_in_cluster);
+  }
+  const bool is_hello_recent = self.ticks <= hello_tick_ + kReplyLifeElections * self.config.election_ticks;
+  if (is_hello_recent && is_other(hello_cluster_)) evidence->contacting_cluster = hello_cluster_;
+  if (is_other(larger_cluster_)) evidence->contacting_cluster = larger_cluster_;
+}
+
+// Returns the ID of the only cluster that a reply reports, or else the ID of a new cluster of all initial members, or 0.
+// The other nodes need this node's proposal, so they wait too if only this node has evidence against a bootstrap.
+uint64_t Discovery::ChooseProposal() {
+  const Self& self = *parts_.self;
+  PeerEvidence evidence;
+  evidence.has_listened = HasListened(self);
+  const uint64_t existing = ReadReplies(&evidence);
+  const uint64_t planned = PlanMembership(self.config, incarnations_).value_or(Membership()).cluster_id();
+  const auto own = incarnations_.find(self.config.name);
+  evidence.is_initial_member = existing != 0 && existing == planned && own != incarnations_.end() &&
+                               own->second == self.identity.incarnation;
+  FindOtherClusters(existing != 0 ? existing : planned, &evidence);
+  decision_ = DecideBootstrap(self.config, evidence);
+  if (existing != 0 || decision_.verdict != BootstrapVerdict::kBootstrap) return existing;
+  planned_ = planned;
+  return planned;
 }
 
 void Discovery::UpdateProposal() {
@@ -214,29 +251,34 @@ bool Discovery::HaveAllAgreed() const {
          });
 }
 
-bool Discovery::IsOtherClusterHeard(uint64_t proposal) const {
-  const Self& self = *parts_.self;
-  if (larger_cluster_ != 0 && larger_cluster_ != proposal) return true;
-  return hello_cluster_ != 0 && hello_cluster_ != proposal &&
-         self.ticks <= hello_tick_ + kReplyLifeElections * self.config.election_ticks;
-}
-
 void Discovery::MaybeBootstrap() {
   Self& self = *parts_.self;
-  if (!HaveAllAgreed() || IsOtherClusterHeard(proposal_)) return;
-  // An existing cluster can be finished only by a data directory that it was bootstrapped with.
-  const std::optional<Membership> members = PlanMembership(self.config, incarnations_);
-  if (!members.has_value() || members->cluster_id() != proposal_) return;
-  if (members->FindByName(self.config.name)->incarnation != self.identity.incarnation) return;
-  if (!self.config.policy.start.restores_backup) return Bootstrap(*members);
+  if (decision_.verdict != BootstrapVerdict::kBootstrap || !HaveAllAgreed()) return;
+  if (!self.config.policy.start.restores_backup) {
+    WarnOfSilentStandbys();
+    return Bootstrap(PlanMembership(self.config, incarnations_).value_or(Membership()));
+  }
   // One member restores, so the members cannot end up with different backups. The others receive a snapshot.
   const auto is_new = [](const Target& target) {
     return !target.reply.has_value() || target.reply->state == ReplyState::kEmpty;
   };
   if (incarnations_.begin()->first != self.config.name || !std::ranges::all_of(targets_, is_new)) return;
+  WarnOfSilentStandbys();
   is_bootstrapping_ = true;
   self.Suspend("all initial members are empty, so this node restores the backup",
                FailureReason::kRestoreNeeded);
+}
+
+void Discovery::WarnOfSilentStandbys() const {
+  std::string silent;
+  for (const Target& target : targets_) {
+    if (target.is_standby && !target.reply.has_value()) AppendName(Joined(target.urls), &silent);
+  }
+  if (silent.empty()) return;
+  Log(parts_.self->logger, KW_LOG_WARN, "bootstrap_without_standbys",
+      {{"peer_urls", silent},
+       {"hint",
+        "this is normal if these members are not installed yet. If they hold data, stop this new cluster"}});
 }
 
 // The identity is written last. A crash before that leaves an unnamed node, whose log is emptied at the next start.
@@ -279,8 +321,13 @@ void Discovery::NoteUnlistedMembers(const FrameHeader& header, const Hello& hell
     const auto is_listed = [&urls = member.peer_urls](const InitialMember& listed) {
       return std::ranges::find_first_of(listed.peer_urls, urls) != listed.peer_urls.end();
     };
-    if (id == header.to || member.is_read_replica || std::ranges::any_of(config.initial_members, is_listed))
-      continue;
+    if (id == header.to || std::ranges::any_of(config.initial_members, is_listed)) continue;
+    const auto standby = std::ranges::find_if(targets_, [&urls = member.peer_urls](const Target& target) {
+      return target.is_standby && std::ranges::count(urls, target.urls.front()) != 0;
+    });
+    // A standby can confirm that the cluster is gone, by responding as an empty node.
+    if (standby != targets_.end() && id == header.from) standby->standby_cluster = header.cluster_id;
+    if (standby != targets_.end() || member.is_read_replica) continue;
     larger_cluster_ = header.cluster_id;
     // A request reveals this node's incarnation, with which the receiver could make it join any cluster.
     if (config.policy.start.authenticates_peers) AddUnlistedTarget(member.peer_urls);
@@ -292,6 +339,8 @@ void Discovery::NoteUnlistedMembers(const FrameHeader& header, const Hello& hell
 bool Discovery::IsOfferUnused(const FrameHeader& header) const {
   if (header.cluster_id != proposal_ || larger_cluster_ != 0) return false;
   return std::ranges::all_of(targets_, [&](const Target& target) {
+    // A restore leaves the standbys behind in the earlier cluster.
+    if (target.is_standby && target.standby_cluster != header.cluster_id) return true;
     if (!target.reply.has_value()) return false;
     const auto& responder = target.reply->responder;
     return target.reply->state == ReplyState::kEmpty ||
@@ -315,49 +364,6 @@ bool Discovery::CheckOffer(const FrameHeader& header, const Hello& hello) {
   if (hello.your_incarnation != parts_.self->identity.incarnation) return false;
   // Only a cluster that has had a leader is certain to be the only one with this node among its initial members.
   return hello.applied > kRestoreIndex || (header.cluster_id == proposal_ && HaveAllAgreed());
-}
-
-std::string Discovery::ExplainWait() const {
-  std::string silent, different, reasons;
-  for (const Target& target : targets_) {
-    const std::string name = target.name.empty() ? Joined(target.urls) : target.name;
-    if (!target.reply.has_value()) {
-      if (!target.name.empty()) AppendName(name + " (" + Joined(target.urls) + ")", &silent);
-    } else if (target.reply->state == ReplyState::kEmpty) {
-      if (target.reply->settings != settings_) AppendName(name, &different);
-    } else if (!target.reply->reason.empty() && reasons.find(target.reply->reason) == std::string::npos) {
-      reasons.append(reasons.empty() ? "" : "; ").append(name).append(": ").append(target.reply->reason);
-    }
-  }
-  if (!reasons.empty()) return "the cluster exists, so this node must join it. " + reasons;
-  if (parts_.self->config.policy.start.joins_only) {
-    return "[cluster] join_only is set, so this node waits until a running cluster admits it" +
-           (silent.empty() ? "" : ". No response from " + silent);
-  }
-  if (!silent.empty()) {
-    return "no response from " + silent +
-           ". A new cluster bootstraps only after all members in [cluster.members] confirm that they are "
-           "empty, and joining needs the leader. Start those members, and check that they run Keyway 0.3 or "
-           "later with state = \"auto\", the same token, and this node in their [cluster.members]";
-  }
-  if (IsOtherClusterHeard(proposal_)) {
-    return "cluster " + HexId(hello_cluster_) +
-           " has contacted this node's peer URL, so this node does not bootstrap another cluster. To join "
-           "it, "
-           "list its members in [cluster.members]. To bootstrap, stop its members. Then restart this node";
-  }
-  if (parts_.self->config.policy.start.was_removed) {
-    return "this node was removed from a cluster, so it does not bootstrap another one. To join that "
-           "cluster, "
-           "list its members in [cluster.members]. To bootstrap, move the removed-N directories out of the "
-           "data directory. Then restart this node";
-  }
-  if (!different.empty()) {
-    return "these empty nodes have a different [cluster.members] or restore_from, or may only join: " +
-           different + ". All initial members need the same settings";
-  }
-  if (parts_.self->config.policy.is_read_replica) return "a read replica waits until the cluster exists";
-  return "the other members have responded, and the bootstrap or the join is in progress";
 }
 
 }  // namespace keyway::core

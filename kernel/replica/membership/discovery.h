@@ -3,7 +3,8 @@
 // Discovery is the requesting side of [cluster] state = "auto". The members' side is
 // kernel/service/cluster/join_requests.h, and the reasons are in docs/adr/0027.
 //
-// An empty node polls all other nodes in its [cluster.members], and the leader if a reply names one.
+// An empty node polls all other nodes in its [cluster.members] and [cluster] standby_peer_urls, and the leader if a reply
+// names one. The standbys are no initial members: they need not respond, and have no part in the IDs.
 //
 //   - If a cluster exists, its leader adds the node as a learner, bound to the node's incarnation. The node then gets its
 //     member ID from a hello, like any joining node (joining.h).
@@ -16,9 +17,7 @@
 // the other's final proposal, and both bootstrap the same cluster. A node that crashes before it has bootstrapped keeps
 // its incarnation, and finishes by the same rule.
 //
-// An empty node proposes no new cluster before it has listened for longer than a redial takes. It also proposes none if
-// it has evidence of a cluster that its list does not cover: a hello or a probe from that cluster, or the data of a
-// removed member.
+// Discovery only gathers the evidence for and against a bootstrap. bootstrap_rule.h judges it.
 //
 // Once the node has a member ID, cluster_probe.h takes over.
 //
@@ -37,6 +36,7 @@
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/log/log_lane.h"
+#include "kernel/replica/membership/bootstrap_rule.h"
 #include "kernel/replica/membership/discovery_wire.h"
 #include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/peers/peers.h"
@@ -44,7 +44,7 @@
 
 namespace keyway::core {
 
-// The number of nodes that are polled at most: 64 configured members, and some leaders. They take the first aliases.
+// The number of nodes that are polled at most: 64 configured members and standbys, and some leaders. They take the first aliases.
 inline constexpr size_t kDiscoveryTargetsMax = 80;
 // A reply or a hello counts for this many election timeouts.
 inline constexpr uint64_t kReplyLifeElections = 3;
@@ -91,23 +91,28 @@ class Discovery {
     uint64_t nonce = 0;
     std::optional<DiscoveryReply> reply;  // The last one, unless it has expired.
     uint64_t reply_tick = 0;
+    bool is_standby = false;  // It is in [cluster] standby_peer_urls.
+    // The cluster that a standby was last known to belong to. Unlike a reply, this does not expire.
+    uint64_t standby_cluster = 0;
   };
 
   bool IsEmpty() const;
   void StartPolling();
   void StopPolling();
   void AddTarget(std::string name, std::vector<std::string> urls);
-  void AddUnlistedTarget(const std::vector<std::string>& urls);
+  void AddUnlistedTarget(const std::vector<std::string>& urls, bool is_standby = false);
   void NoteUnlistedMembers(const FrameHeader& header, const Hello& hello);
   void SendRequests() const;
   void UpdateProposal();
   uint64_t ChooseProposal();
+  // Sets `incarnations_`. Returns the cluster that the replies report, or 0 if they report none or several.
+  uint64_t ReadReplies(PeerEvidence* evidence);
+  void FindOtherClusters(uint64_t own_cluster, PeerEvidence* evidence) const;
   bool HaveAllAgreed() const;
-  bool IsOtherClusterHeard(uint64_t proposal) const;
   bool IsOfferUnused(const FrameHeader& header) const;
   void MaybeBootstrap();
   void Bootstrap(const Membership& members);
-  std::string ExplainWait() const;
+  void WarnOfSilentStandbys() const;
 
   const Parts parts_;
   const OnBootstrapped on_bootstrapped_;
@@ -116,7 +121,8 @@ class Discovery {
   bool is_bootstrapping_ = false;
   uint64_t settings_ = 0;
   uint64_t proposal_ = 0;
-  uint64_t planned_ = 0;  // The ID of the last new cluster that this node was prepared to bootstrap.
+  BootstrapDecision decision_;  // It is as recent as `proposal_`.
+  uint64_t planned_ = 0;        // The ID of the last new cluster that this node was prepared to bootstrap.
   std::map<std::string, uint64_t>
       incarnations_;             // Those that `proposal_` was derived from, if they are known.
   uint64_t offered_member_ = 0;  // The last member ID that was offered without an incarnation.

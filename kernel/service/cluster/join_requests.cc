@@ -169,6 +169,10 @@ std::string JoinRequests::CheckPolicy(const DiscoveryRequest& request) const {
 std::string JoinRequests::Judge(const DiscoveryRequest& request, Requester* requester,
                                 DiscoveryReply* reply) {
   const Membership& members = parts_.state->members;
+  if (!parts_.self->fence.empty()) {
+    return "this member is fenced, and has the data from before a failover. Start the promoted site. If "
+           "that is lost, see /usr/share/doc/keyway/operate/disaster-recovery.md";
+  }
   if (parts_.state->is_partial || members.members().empty()) return "";
   const Member* old = members.FindByPeerUrls(request.peer_urls);
   const bool is_admitted = old != nullptr && parts_.incarnations->Of(old->id) == request.incarnation;

@@ -148,6 +148,23 @@ def test_the_writes_and_users_that_are_only_in_the_wal_are_applied(make_etcd, tm
     assert list(tmp_path.glob("wal/removed-0/*.wal"))
 
 
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_wrong_data_directory_does_not_become_an_empty_cluster(make_etcd, size):
+    cluster = make_etcd(size)
+    revision = put_key(cluster.one, b"key")
+    stop_together(cluster)
+    cluster.options["etcd_flags"].append("--data-dir=wrong")
+
+    for node in cluster:
+        check_refusal(start_keyway(node), "Check --data-dir")
+        assert not (node.directory / "wrong").exists()
+
+    cluster.options["etcd_flags"].pop()
+    for node in cluster:
+        start_keyway(node)
+    assert read_revision(cluster.one, b"key") == revision
+
+
 def run_check(node):
     command = [KEYWAY_ETCD, *node.command()[1:], "--check-adoption"]
     return subprocess.run(command, capture_output=True, text=True, cwd=node.directory, timeout=WAIT_S)
