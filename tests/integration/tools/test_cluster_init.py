@@ -70,10 +70,41 @@ def test_a_standby_site_only_joins_until_it_is_named_primary(admin):
     primary, standby = read_cluster("d"), read_cluster("z")
     assert (primary["site"], set(primary["members"]), "join_only" in primary) == ("east", set("abcd"), False)
     assert (standby["site"], set(standby["members"]), standby["join_only"]) == ("west", set("abcdxyz"), True)
-    assert standby["leader_priority"] == -1
+    assert primary["standby_peer_urls"] == [standby["members"][name] for name in "xyz"]
+    assert standby["leader_priority"] == -1 and "standby_peer_urls" not in standby
     assert "no member belongs" in admin.run("keywayctl cluster update --primary-site north").stdout
     admin.check("keywayctl cluster update --primary-site west")
     assert set(read_cluster("z")["members"]) == set("xyz") and read_cluster("a")["join_only"]
+    assert read_cluster("z")["standby_peer_urls"] == [primary["members"][name] for name in "abcd"]
+
+
+@pytest.mark.parametrize("edit", ["", '[cache]\nbytes = "1GiB"\n'])
+def test_the_standby_urls_follow_the_hosts_and_the_installed_release(admin, edit):
+    def read_standbys():
+        urls = read_installed(admin)["cluster"].get("standby_peer_urls", [])
+        return [url.split(":")[1].rpartition(".")[2] for url in urls]
+
+    admin.check(f"keywayctl cluster init 10.0.0.1 --primary-site east; {INSTALL}")
+    append(admin.host(1) / "etc/keyway.toml", edit)
+    for command, hosts in [
+        ("add-host w=10.0.0.2 --site west", ["2"]),
+        ("add-host r=10.0.0.3 --read-replica", ["3", "2"]),
+        ("revoke w", ["3"]),
+    ]:
+        admin.check(f"keywayctl cluster {command}; {INSTALL}")
+        assert read_standbys() == hosts
+        assert "member list" not in admin.check(INSTALL)
+
+    # This stand-in refuses the option with the message of release 0.7.
+    earlier = admin.folder / "bin/keywayd"
+    refusal = "echo 'cluster.standby_peer_urls: unknown key' >&2; exit 2"
+    earlier.write_text(f'#!/bin/sh\nif grep -q ^standby_peer_urls "$2"; then {refusal}; fi\n')
+    earlier.chmod(0o755)
+    assert "again after the upgrade" in admin.check(INSTALL)
+    assert read_standbys() == []
+    earlier.unlink()
+    admin.check(INSTALL)
+    assert read_standbys() == ["3"] and ("cache" in read_installed(admin)) == bool(edit)
 
 
 def test_files_are_private_and_members_get_no_ca_key(admin):

@@ -94,6 +94,16 @@ std::string RenderMemberList(const ClusterState& state, const std::string& name)
   return Joined(lines, "\n");
 }
 
+// Returns the option that tells a voter about the members that its list leaves out, or an empty string if there are none.
+std::string RenderStandbyOption(const ClusterState& state, const std::string& name) {
+  std::vector<std::string> urls;
+  for (const auto& [other, holder] : state.holders) {
+    if (holder.is_member() && !state.IsVoter(other))
+      urls.push_back(QuoteForToml(FormatHostUrl(holder.hosts.front(), state.peer_port)));
+  }
+  return urls.empty() || !state.IsVoter(name) ? "" : "standby_peer_urls = [" + Joined(urls, ", ") + "]";
+}
+
 // Returns the names that an earlier member list may contain wrongly. A revoked name may be in use again at another
 // host, so the script keeps a line that equals one of the current list.
 std::set<std::string> ListUnlistedNames(const ClusterState& state, const std::string& name) {
@@ -115,6 +125,7 @@ std::string RenderRoleOptions(const ClusterState& state, const std::string& name
   if (state.read_replicas.contains(name)) lines.emplace_back("read_replica = true");
   if (state.sites.contains(name)) lines.push_back("site = " + QuoteForToml(state.sites.at(name)));
   if (state.IsStandby(name)) lines.emplace_back("join_only = true");
+  if (std::string line = RenderStandbyOption(state, name); !line.empty()) lines.push_back(std::move(line));
   if (state.leader_priorities.contains(name)) {
     lines.push_back("leader_priority = " + std::to_string(state.leader_priorities.at(name)));
   }
@@ -189,6 +200,7 @@ RenderedFiles RenderMemberFiles(const ClusterState& state, const std::string& na
                                {"CONFIG_DIR", QuoteForShell(state.config_dir)},
                                {"DATA_DIR", QuoteForShell(state.data_dir)},
                                {"MEMBERS", QuoteLinesForShell(RenderMemberList(state, name))},
+                               {"STANDBYS", QuoteLinesForShell(RenderStandbyOption(state, name))},
                                {"UNLISTED_NAMES", QuoteForShell(Joined(ListUnlistedNames(state, name), " "))},
                                {"CONFIG", QuoteLinesForShell(config)},
                                {"PUT_TLS_FILES", Joined(puts, "\n  ")}});

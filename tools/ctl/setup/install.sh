@@ -22,6 +22,8 @@ data_dir=@DATA_DIR@
 # The lines of [cluster.members], and the names that must not be listed there any more.
 members=@MEMBERS@
 unlisted_names=@UNLISTED_NAMES@
+# The line of [cluster] standby_peer_urls. It is empty if this member needs none.
+standbys=@STANDBYS@
 shared_config=@CONFIG@
 
 config=$config_dir/keyway.toml
@@ -61,19 +63,24 @@ put_config() {
 
 is_set() { grep -sF "\"$2\"" "$config" | grep -q "^[[:space:]]*$1[[:space:]]*="; }
 
-# Prints the file $1 with the current member list. With too short a list, nodes that lose their disks could bootstrap a
-# second cluster. With too long a list, a restore creates voters that do not exist.
+# Prints the file $1 with the current members and standbys. With too short a list, nodes that lose their disks could
+# bootstrap a second cluster. With too long a list, a restore creates voters that do not exist.
 print_with_current_members() {
-  MEMBERS=$members UNLISTED=" $unlisted_names " awk '
+  MEMBERS=$members STANDBYS=$standbys UNLISTED=" $unlisted_names " awk '
     function name_of(line) { sub(/[ \t]*=.*/, "", line); gsub(/[ \t"\047]/, "", line); return line }
     FNR == 1 { ++pass }
-    /^[ \t]*\[/ { in_list = /^[ \t]*\[cluster\.members\]/ }
+    /^[ \t]*\[/ { in_list = /^[ \t]*\[cluster\.members\]/; in_cluster = /^[ \t]*\[cluster\]/ }
+    in_cluster && name_of($0) == "standby_peer_urls" {
+      if ($0 != ENVIRON["STANDBYS"]) next
+      has_standbys = 1
+    }
     in_list && /^[^#]*=/ {
       if (index(ENVIRON["UNLISTED"], " " name_of($0) " ") && !index(ENVIRON["MEMBERS"] "\n", $0 "\n")) next
       listed[name_of($0)] = 1
     }
     pass == 1 { next }
     { print }
+    in_cluster && /^[ \t]*\[/ && !has_standbys && ENVIRON["STANDBYS"] != "" { print ENVIRON["STANDBYS"] }
     in_list && /^[ \t]*\[/ {
       count = split(ENVIRON["MEMBERS"], lines, "\n")
       for (i = 1; i <= count; ++i) if (!(name_of(lines[i]) in listed)) print lines[i]
@@ -108,7 +115,8 @@ update_config() {
       echo "Updated the member list."
     else
       warn "cannot update [cluster.members] in $config. Edit it by hand, so that it lists these members:
-$members"
+$members${standbys:+
+Also set this option in [cluster]: $standbys}"
     fi
   fi
   if have_same_settings "$current" "$shared_config"; then
@@ -161,6 +169,17 @@ check_shared_settings() (
   keywayd --config "$scratch/keyway.toml" --data-dir "$scratch/data" --check-config > /dev/null
 )
 
+# Releases up to 0.7 refuse standby_peer_urls, so a member that runs one of them gets its settings without that option.
+adapt_to_release() {
+  [ -n "$standbys" ] || return 0
+  printf '[cluster]\n%s\n' "$standbys" | keywayd --config /proc/self/fd/0 --check-config 2>&1 |
+    grep -q 'standby_peer_urls: unknown key' || return 0
+  warn "this release of keywayd does not ask the standby members before it bootstraps a cluster. Run this script" \
+    "again after the upgrade."
+  shared_config=$(printf '%s\n' "$shared_config" | grep -vxF "$standbys")
+  standbys=
+}
+
 check_machine() {
   command -v keywayd > /dev/null || fail "keywayd is missing. Install the package keyway on this machine first."
   case $config_dir in /*) ;; *) fail "--config-dir is the relative path $config_dir. Copy the files by hand." ;; esac
@@ -177,6 +196,7 @@ install_member() {
   option=${1:-}
   case $option in '' | --replace | --discard-edits) ;; *) fail "$option is not --replace or --discard-edits." ;; esac
   check_machine
+  adapt_to_release
   is_new=yes
   if is_set token "$token" && is_set name "$name"; then
     is_new=

@@ -116,21 +116,14 @@ int RunClusterAddHost(const SetupFlags& flags, const Arguments& hosts) {
   const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
   ClusterState state = directory.Load();
   if (!flags.primary_site.empty()) state.SetPrimarySite(flags.primary_site);
-  Arguments replicas;
   for (const std::string& host : hosts) {
     const std::string name = state.AddMember(host, flags.site);
-    if (flags.is_read_replica) replicas.push_back(name);
+    if (flags.is_read_replica) state.read_replicas.insert(name);
   }
-  state.read_replicas.insert(replicas.begin(), replicas.end());
   for (const std::string& priority : flags.leader_priorities) state.SetLeaderPriority(priority);
   directory.Save(state);
-  if (!flags.primary_site.empty() || !flags.leader_priorities.empty())
-    replicas.clear();  // Other files change too.
-  PrintLine(
-      !replicas.empty()
-          ? "Run each replica's script. Replicas join by themselves, and the other members need no change:"
-          : "Run every member's script. New members join by themselves, and the others keep running:");
-  PrintInstallCommands(path, state, replicas);
+  PrintLine("Run every member's script. New members join by themselves, and the others keep running:");
+  PrintInstallCommands(path, state);
   return kOk;
 }
 
