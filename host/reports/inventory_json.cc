@@ -100,11 +100,19 @@ std::string FormatNodeOptionsJson(const Config& config) {
   for (const Config::KernelSection& section : config.kernel_sections) {
     for (Option option : section.options.list) {
       option.key.insert(0, section.label + ".");
-      option.is_secret = option.is_secret || option.is_list;  // Lists hold command lines, which may have credentials.
+      // The other lists hold command lines, which may have credentials.
+      option.is_secret = option.is_secret || (option.is_list && option.key != "cluster.standby_peer_urls");
       if (out.size() > 1) out.push_back(',');
       AppendOption(option, &out);
     }
   }
+  Option members;
+  members.key = "cluster.members";
+  members.is_list = true;
+  for (const MemberConfig& member : config.members)
+    members.values.insert(members.values.end(), member.urls.begin(), member.urls.end());
+  if (out.size() > 1) out.push_back(',');
+  AppendOption(members, &out);
   return out.append("]");
 }
 

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "doctor/rules.h"
+#include "doctor/sites.h"
 #include "keyway/migration.h"
 
 namespace keyway::doctor {
@@ -374,7 +375,10 @@ std::string DescribeLeaderLink(const Survey& survey, const MemberView& member, u
 
 void CheckRole(const Survey& survey, const MemberView& member, Diagnosis* diagnosis) {
   // Only the metrics tell a learner that is to be promoted from a standby or a read replica.
-  if (member.member.islearner() && !member.metrics.empty() && member.Count("keyway_is_read_replica") <= 0) {
+  // Those of a member that has missed a failover describe its former role.
+  const bool is_current = GetEpoch(member.status.raftterm()) == FindNewestEpoch(survey);
+  if (member.member.islearner() && is_current && !member.metrics.empty() &&
+      member.Count("keyway_is_read_replica") <= 0) {
     diagnosis->Add(Cause::kLearnerNotPromoted, member.name(), "is a learner and does not vote",
                    "Run `keywayctl member promote " + HexId(member.member.id()) + "` when it has caught up");
   }

@@ -38,7 +38,8 @@ constexpr CauseSet kSlowMachine = MakeCauseSet(Cause::kDiskSlow, Cause::kThreadS
 // No chain of these rows may lead back to its start.
 constexpr Consequences kConsequences[] = {
     {Cause::kClusterSplit, Reach::kCluster,
-     kNoService | MakeCauseSet(Cause::kMemberUnreachable, Cause::kBackupAmbiguous)},
+     kNoService | MakeCauseSet(Cause::kMemberUnreachable, Cause::kBackupAmbiguous, Cause::kStandbyUnusable,
+                               Cause::kStandbyLagging, Cause::kSiteHasVoters, Cause::kLearnerNotPromoted)},
     {Cause::kPrimarySiteLost, Reach::kCluster, MakeCauseSet(Cause::kNoQuorum)},
     {Cause::kPrimarySiteLost, Reach::kSite, MakeCauseSet(Cause::kMemberDown)},
     {Cause::kAdoptionPending, Reach::kCluster, MakeCauseSet(Cause::kNoQuorum)},

@@ -20,7 +20,7 @@ namespace {
 constexpr const char* kMeantToDiffer[] = {
     "node.name", "node.data_dir", "*.dir", "*listen", "*.listen_urls", "*advertise*_urls", "*.host_names", "*.instance_id",
     "cluster.state", "cluster.initial_*", "cluster.restore_*", "cluster.join_only", "cluster.site",
-    "cluster.leader_priority", "cluster.read_replica", "*.token_file"};
+    "cluster.leader_priority", "cluster.read_replica", "cluster.members", "cluster.standby_peer_urls", "*.token_file"};
 constexpr const char* kAccessOrData[] = {
     "auth.*", "admission.*", "observer.audit-*", "limits.*", "compaction.*", "cluster.strict_reconfig_check",
     "encryption.backups", "encryption.allow_clear_members", "*.peer_name_check", "storage.*-memory", "log.*-memory",

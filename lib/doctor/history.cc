@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "doctor/rules.h"
+#include "doctor/sites.h"
 
 namespace keyway::doctor {
 namespace {
@@ -49,7 +50,22 @@ bool CheckSharedIds(const Survey& survey, Diagnosis* diagnosis) {
   return true;
 }
 
-// A failover and force_new_cluster keep the cluster ID, so only the leaders and the histories show such a split.
+// The old site has not learned of a failover. The promoted site need not have a leader.
+bool CheckEpochs(const Survey& survey, Diagnosis* diagnosis) {
+  const uint64_t newest = FindNewestEpoch(survey);
+  std::vector<std::string> earlier;
+  for (const auto& [endpoint, status] : survey.led_endpoints) {
+    if (GetEpoch(status.raftterm()) < newest) earlier.push_back(endpoint);
+  }
+  if (earlier.empty()) return false;
+  diagnosis->Add(Cause::kClusterSplit, "cluster",
+                 "is split: the old site has not learned of a failover. It still accepts writes at " +
+                     Joined(earlier) + ", which the promoted site will not have",
+                 AdviseOnEarlierEpoch(earlier.size() < survey.led_endpoints.size()));
+  return true;
+}
+
+// force_new_cluster keeps the cluster ID, so only the leaders and the histories show such a split.
 bool CheckLeaders(const Survey& survey, Diagnosis* diagnosis) {
   std::map<uint64_t, std::vector<std::string>> by_leader;
   std::map<uint64_t, std::string> origins;
@@ -121,7 +137,7 @@ void CheckEndpoints(const Survey& survey, Diagnosis* diagnosis) {
 
 void CheckHistory(const Survey& survey, Diagnosis* diagnosis) {
   // One split shows in several ways, and the first is the most precise.
-  for (const auto check : {CheckClusterIds, CheckSharedIds, CheckLeaders, CheckConflicts}) {
+  for (const auto check : {CheckClusterIds, CheckSharedIds, CheckEpochs, CheckLeaders, CheckConflicts}) {
     if (check(survey, diagnosis)) break;
   }
   CheckEndpoints(survey, diagnosis);

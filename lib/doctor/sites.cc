@@ -5,6 +5,8 @@
 #include <cmath>
 #include <cstdint>
 #include <map>
+#include <set>
+#include <vector>
 
 #include "doctor/rules.h"
 
@@ -123,7 +125,90 @@ void CheckPrimarySite(const Survey& survey, Diagnosis* diagnosis) {
           best->name() + "`");
 }
 
+std::vector<std::string> ListNodeOption(const MemberView& member, const std::string& key) {
+  const auto found = std::ranges::find(member.node_options, key, &keywaypb::PluginOption::key);
+  if (found == member.node_options.end()) return {};
+  return {found->values().begin(), found->values().end()};
+}
+
+// Returns whether the member's options would let it create a cluster after the loss of its disk.
+bool MayBootstrap(const MemberView& member) {
+  const auto has_value = [&](const char* key, const char* value) {
+    return std::ranges::count(ListNodeOption(member, key), value) != 0;
+  };
+  return has_value("cluster.state", "new") ||
+         (has_value("cluster.state", "auto") && !has_value("cluster.join_only", "true") &&
+          !has_value("cluster.read_replica", "true"));
+}
+
+// Returns the other sites of which `urls` leads to no member.
+std::set<std::string> ListUnlistedSites(const Survey& survey, const std::string& own_site,
+                                        const std::vector<std::string>& urls) {
+  std::set<std::string> sites;
+  for (const keywaypb::SiteStatus& site : survey.sites) {
+    const auto is_listed = [&](const MemberView& other) {
+      return other.site == site.name() &&
+             std::ranges::find_first_of(urls, other.member.peerurls()) != urls.end();
+    };
+    if (site.name() != own_site && std::ranges::none_of(survey.members, is_listed))
+      sites.insert(ShowSiteName(site.name()));
+  }
+  return sites;
+}
+
+// An empty member asks only the nodes that its configuration names. See kernel/replica/membership/bootstrap_rule.h.
+void CheckBootstrap(const Survey& survey, const std::string& site, Diagnosis* diagnosis) {
+  std::set<std::string> members, unlisted, unchecked;
+  for (const MemberView& member : survey.members) {
+    if (member.site != site || !MayBootstrap(member)) continue;
+    std::vector<std::string> urls = ListNodeOption(member, "cluster.members");
+    if (urls.empty()) {
+      unchecked.insert(member.name());
+      continue;
+    }
+    for (std::string& url : ListNodeOption(member, "cluster.standby_peer_urls"))
+      urls.push_back(std::move(url));
+    const std::set<std::string> sites = ListUnlistedSites(survey, site, urls);
+    if (!sites.empty()) members.insert(member.name());
+    unlisted.insert(sites.begin(), sites.end());
+  }
+  if (!unchecked.empty()) {
+    diagnosis->AddNote(NameSiteSubject(site),
+                       "has members of release 0.7 or earlier, which ask no standby before they bootstrap a "
+                       "cluster: " +
+                           Joined(unchecked, ", "));
+  }
+  if (members.empty()) return;
+  diagnosis->Add(
+      Cause::kSiteMayBootstrap, NameSiteSubject(site),
+      "would bootstrap a second, empty cluster if its members lost their disks: the configuration of " +
+          Joined(members, ", ") + " names no member of site " + Joined(unlisted, " or "),
+      "If `keywayctl cluster update` writes the members' files, run it and the install scripts. Otherwise "
+      "list "
+      "the other sites in [cluster] standby_peer_urls, or replace state = \"new\" by \"existing\". Then "
+      "restart these members one at a time. See /usr/share/doc/keyway/operate/standby-site.md");
+}
+
 }  // namespace
+
+uint64_t FindNewestEpoch(const Survey& survey) {
+  uint64_t epoch = 0;
+  for (const MemberView& member : survey.members) {
+    if (member.answers()) epoch = std::max(epoch, GetEpoch(member.status.raftterm()));
+  }
+  return epoch;
+}
+
+std::string AdviseOnEarlierEpoch(bool has_newest_epoch_leader) {
+  if (has_newest_epoch_leader) {
+    return "Point all clients at the promoted site, and stop the old site or repair the link to it. When it "
+           "is "
+           "fenced, run `keywayctl site rejoin` to save its writes";
+  }
+  return "The site that the failover promotes has no leader. Start a majority of its members, and repeat an "
+         "interrupted `keywayctl site failover SITE`. To keep the old site instead, see "
+         "/usr/share/doc/keyway/operate/site-failover.md";
+}
 
 std::string ShowSiteName(const std::string& name) { return name.empty() ? "(unnamed)" : name; }
 
@@ -174,6 +259,7 @@ void CheckSites(const Survey& survey, Diagnosis* diagnosis) {
   CheckPrimarySite(survey, diagnosis);
   for (const keywaypb::SiteStatus& site : survey.sites) {
     const std::string subject = NameSiteSubject(site.name());
+    if (survey.sites.size() > 1 && !survey.is_partial) CheckBootstrap(survey, site.name(), diagnosis);
     if (site.is_fenced()) {
       diagnosis->Add(Cause::kSiteFenced, subject,
                      "is fenced, because the cluster has failed over to another site",

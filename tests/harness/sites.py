@@ -25,6 +25,7 @@ from harness.relay import Relay
 class SiteNode(KeywayNode):
     cluster: "TwoSites"
     site = ""
+    lists_standbys = True  # False gives the file that release 0.7 wrote.
 
     @property
     def peer_url(self) -> str:
@@ -32,6 +33,9 @@ class SiteNode(KeywayNode):
 
     def config(self) -> str:
         text: str = super().config()
+        standbys = [other.peer_url for other in self.cluster if other.name not in self.members_at_start()]
+        if standbys and self.lists_standbys and self.state == "auto" and self.program is None:
+            text = text.replace("[cluster]\n", f"[cluster]\nstandby_peer_urls = {json.dumps(standbys)}\n")
         if not self.cluster.has_link:
             return text
         for other in self.cluster:

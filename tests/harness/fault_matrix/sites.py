@@ -12,6 +12,7 @@ from harness.fault_matrix.scene import (
     Scene,
     allow_late_reports,
     put,
+    restart,
     write_backlog,
 )
 
@@ -90,6 +91,18 @@ def old_site_returns(scene: Scene) -> Steps:
     wait_until("the old site is fenced", lambda: east.metric("keyway_site_fenced") == 1)
     finding = yield Expected("site east", "is fenced", witness=west)
     scene.follow(finding, "site rejoin east", "--yes")
+
+
+@row("site_may_bootstrap")
+def file_without_the_standbys(scene: Scene) -> Steps:
+    sites = scene.make_sites()
+    east = sites.east[0]
+    east.lists_standbys = False
+    sites.start()
+    finding = yield Expected("site east", "east1 names no member of site west")
+    scene.expect_advice(finding, "keywayctl cluster update", "standby_peer_urls", "restart")
+    east.lists_standbys = True
+    restart(east)
 
 
 @row("site_has_voters")

@@ -17,6 +17,7 @@
 #include "client/endpoints.h"
 #include "client/http_get.h"
 #include "doctor/catalog.h"
+#include "doctor/sites.h"
 #include "keyway/abi.h"
 #include "output/output.h"
 #include "cluster/cluster_history.h"
@@ -116,12 +117,12 @@ MemberView Look(const Context& context, const etcdserverpb::Member& member, uint
   return view;
 }
 
-// The list of the cluster to look at: of the most endpoints, and there of the member that knows most.
+// Chooses the list of the highest epoch, then of the cluster with the most endpoints, then of the most advanced member.
 const MemberList* Choose(const Survey& survey, const std::vector<MemberList>& lists) {
   const auto rank = [&](const MemberList& list) {
     const auto& header = list.response.header();
-    return std::tuple(survey.clusters.at(header.cluster_id()).size(), header.cluster_id(), header.raft_term(),
-                      header.revision());
+    return std::tuple(doctor::GetEpoch(header.raft_term()), survey.clusters.at(header.cluster_id()).size(),
+                      header.cluster_id(), header.raft_term(), header.revision());
   };
   const MemberList* best = nullptr;
   for (const MemberList& list : lists) {
@@ -222,15 +223,21 @@ void FindStrangers(const Context& context, const std::vector<MemberList>& lists,
   }
 }
 
+// Returns the members that answer in the highest epoch. The leader comes first, because it reaches the most members.
+std::vector<const MemberView*> ListCurrentMembers(const Survey& survey) {
+  const uint64_t epoch = doctor::FindNewestEpoch(survey);
+  std::vector<const MemberView*> views;
+  for (const MemberView& view : survey.members) {
+    if (!view.answers() || doctor::GetEpoch(view.status.raftterm()) != epoch) continue;
+    views.insert(view.status.leader() == view.member.id() ? views.begin() : views.end(), &view);
+  }
+  return views;
+}
+
 // Fills in `settings`. One member collects them from all others, unless it is etcd or an older release.
 void ReadSettings(const Context& context, Survey* out) {
-  // The leader comes first, because it reaches the most members.
-  std::vector<const MemberView*> views;
-  for (const MemberView& view : out->members) {
-    if (view.answers()) views.insert(view.status.leader() == view.member.id() ? views.begin() : views.end(), &view);
-  }
   std::string error;
-  for (const MemberView* view : views) {
+  for (const MemberView* view : ListCurrentMembers(*out)) {
     Client client(context, {view->endpoint});
     if (client.Call(kListSettings, keywaypb::ListSettingsRequest(), &out->settings) == kOk) return;
     if (client.status().code != KW_UNIMPLEMENTED) error = client.error();
@@ -241,11 +248,9 @@ void ReadSettings(const Context& context, Survey* out) {
 // Adds what only a member knows: the sites, the suspects and the age of the findings. The leader knows the lag, so it is
 // asked if it answers. etcd does not have the call.
 void ReadInspection(const Context& context, Survey* out) {
-  const MemberView* chosen = nullptr;
-  for (const MemberView& view : out->members) {
-    if (view.answers() && (chosen == nullptr || view.status.leader() == view.member.id())) chosen = &view;
-  }
-  if (chosen == nullptr) return;
+  const std::vector<const MemberView*> views = ListCurrentMembers(*out);
+  if (views.empty()) return;
+  const MemberView* const chosen = views.front();
   keywaypb::InspectClusterResponse cluster;
   Client client(context, {chosen->endpoint});
   if (client.Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk) {
@@ -384,6 +389,16 @@ int TakeSurvey(const Context& context, Survey* out) {
                                out->cluster_id, std::cref(places)));
   }
   for (auto& one : asked) out->members.push_back(one.get());
+  // If the list is from before a failover, the survey starts again with an endpoint that has the current list.
+  if (doctor::FindNewestEpoch(*out) > doctor::GetEpoch(chosen->response.header().raft_term())) {
+    const std::string endpoint = ListCurrentMembers(*out).front()->endpoint;
+    if (std::ranges::count(context.flags.endpoints, endpoint) == 0) {
+      Context wider = context;
+      wider.flags.endpoints.push_back(endpoint);
+      *out = {};
+      return TakeSurvey(wider, out);
+    }
+  }
   ReadAdoptions(context, lists, out);
   ReadSettings(context, out);
   ReadInspection(context, out);

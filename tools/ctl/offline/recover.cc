@@ -276,7 +276,9 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
       "  2. Run `keywayctl member add NAME --learner --peer-urls=URL`, which prints the new member's ID.\n"
       "  3. Start the member with [cluster] state = \"existing\".\n"
       "  4. When it has caught up, run `keywayctl member promote ID`.\n"
-      "If the members have [cluster] state = \"auto\", skip these steps and only start them.\n"
+      "If the members have [cluster] state = \"auto\", skip these steps and start them after this one.\n"
+      "Members of another site join as standbys. If their files do not name this member, first run\n"
+      "`keywayctl cluster update`, or they could create a second, empty cluster.\n"
       "See /usr/share/doc/keyway/operate/disaster-recovery.md.");
   return kOk;
 }

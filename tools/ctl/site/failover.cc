@@ -16,6 +16,7 @@
 #include "output/json.h"
 #include "output/output.h"
 #include "site/member_survey.h"
+#include "site/sites.h"
 
 namespace keyway::ctl {
 namespace {
@@ -231,6 +232,7 @@ class SiteFailover {
       Say("The revision jumped from " + std::to_string(leader->status.fork_revision()) + " to " +
           std::to_string(leader->status.compact_revision()) + ".");
       Say("Point the clients at this site. When the old site returns, run `keywayctl site rejoin`.");
+      Say(kReinstallAdvice);
     } else {
       Say("Site " + site_ + " is already primary. Its voters are " + voters + ". Nothing was changed.");
     }

@@ -247,8 +247,9 @@ class SiteRejoin {
       } else if (!one.is_running) {
         Say("Warning: " + one.name + " is unreachable. Run this command again when it returns.");
       } else {
-        const char* const why =
-            IsFenced(one) ? "it is still fenced" : "it has no contact with the primary site";
+        std::string why = IsFenced(one) ? "it is still fenced" : "it has no contact with the primary site";
+        if (!IsFenced(one) && one.status.leader() != 0 && one.status.epoch() < survey_.epoch())
+          why += ", and its site still accepts writes";
         failures += (failures.empty() ? "" : "; ") + one.name + ": " + (one.error.empty() ? why : one.error);
       }
     }

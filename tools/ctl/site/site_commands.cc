@@ -4,8 +4,11 @@
 #include <algorithm>
 #include <cmath>
 #include <cstdint>
+#include <cstdio>
+#include <span>
 #include <string>
 #include <tuple>
+#include <utility>
 #include <vector>
 
 #include "doctor/sites.h"
@@ -95,20 +98,63 @@ Json DescribeSitesAsJson(const keywaypb::InspectClusterResponse& cluster) {
   return {{"sites", sites}};
 }
 
-int RunSiteStatus(const Context& context, const Arguments& arguments) {
-  if (!arguments.empty()) return Fail(kBadArguments, "site status command accepts no arguments");
-  Client client(context);
-  keywaypb::InspectClusterResponse cluster;
-  if (const int code = InspectSites(&client, &cluster); code != kOk) return code;
-  PreferUnfencedView(context, &cluster);
+Json DescribeSidesAsJson(std::span<const ClusterSide> sides) {
+  Json list = Json::array();
+  for (const ClusterSide& side : sides) {
+    list.push_back({{"cluster_id", HexId(side.cluster_id())},
+                    {"epoch", side.epoch()},
+                    {"members", side.members},
+                    {"leader", side.leader.empty() ? Json() : Json(side.leader)},
+                    {"revision", side.revision}});
+  }
+  return list;
+}
+
+std::string DescribeOtherSide(const ClusterSide& side, const ClusterSide& shown) {
+  const std::string place = side.cluster_id() == shown.cluster_id()
+                                ? "In an epoch before the last failover: "
+                                : "In another cluster, " + HexId(side.cluster_id()) + ": ";
+  const std::string state = !side.leader.empty()            ? "with the leader " + side.leader
+                            : IsFromFencedMember(side.view) ? "fenced"
+                                                            : "without a leader";
+  return place + Joined(side.members, ", ") + ", at revision " + std::to_string(side.revision) + ", " +
+         state + ".";
+}
+
+// Returns an exit code, and prints an error if another side than the first accepts writes.
+int CheckOtherSides(std::span<const ClusterSide> sides) {
+  const ClusterSide& shown = sides.front();
+  for (const ClusterSide& side : sides.subspan(1)) {
+    if (side.leader.empty()) continue;
+    std::fflush(stdout);
+    if (side.cluster_id() != shown.cluster_id()) {
+      return Fail(kError, "the cluster is split: " + side.leader + " leads another cluster, " +
+                              HexId(side.cluster_id()) +
+                              ", and accepts writes. See \"Two clusters\" in "
+                              "/usr/share/doc/keyway/operate/disaster-recovery.md");
+    }
+    return Fail(kError,
+                "the cluster is split: " + side.leader +
+                    " has not learned of the failover, and still accepts writes that the promoted site "
+                    "will not have. " +
+                    doctor::AdviseOnEarlierEpoch(!shown.leader.empty()));
+  }
+  return kOk;
+}
+
+int PrintSides(const Context& context, std::span<const ClusterSide> sides) {
+  const keywaypb::InspectClusterResponse& cluster = sides.front().view;
   if (context.flags.is_json()) {
-    PrintJson(DescribeSitesAsJson(cluster));
+    Json result = DescribeSitesAsJson(cluster);
+    result["other_sides"] = DescribeSidesAsJson(sides.subspan(1));
+    PrintJson(result);
     return kOk;
   }
   return Show(context, cluster, [&] {
     for (const Table& table : {TabulateSites(cluster), TabulateSiteMembers(cluster)}) {
       Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
     }
+    for (const ClusterSide& side : sides.subspan(1)) PrintLine(DescribeOtherSide(side, sides.front()));
     if (std::ranges::any_of(cluster.members(), &keywaypb::MemberReport::awaits_space)) {
       PrintLine(
           "A member's disk cannot hold a snapshot beside its data. If that is its site's last copy, free "
@@ -124,13 +170,28 @@ int RunSiteStatus(const Context& context, const Arguments& arguments) {
   });
 }
 
+int RunSiteStatus(const Context& context, const Arguments& arguments) {
+  if (!arguments.empty()) return Fail(kBadArguments, "site status command accepts no arguments");
+  Client client(context);
+  keywaypb::InspectClusterResponse cluster;
+  if (const int code = InspectSites(&client, &cluster); code != kOk) return code;
+  const std::vector<ClusterSide> sides = FindSides(context, client.endpoint(), std::move(cluster));
+  const int code = PrintSides(context, sides);
+  return code != kOk ? code : CheckOtherSides(sides);
+}
+
 }  // namespace
 
 void AddSiteCommands(Command* root, const Context* context) {
   Command* const site = root->Add("site", "Show standby sites, and move the cluster between sites");
   site->Add("status", "Show each site's role, members and lag",
             [=](const Arguments& arguments) { return RunSiteStatus(AllowLocalLogin(*context), arguments); })
-      ->Explain("A site's lag is that of its most advanced member, which is what a failover would lose.");
+      ->Explain(
+          "A site's lag is that of its most advanced member, which is what a failover would lose. The "
+          "command "
+          "asks all endpoints, and shows the state after the last failover. It exits with 1 while the old "
+          "site "
+          "or a second cluster has a leader.");
   AddSiteSwitchoverCommand(site, context);
   AddSiteFailoverCommand(site, context);
   AddSiteRejoinCommand(site, context);

@@ -66,6 +66,7 @@ class Switchover {
                   "the membership was changed by someone else during the switchover. Check `keywayctl site "
                   "status`, and run this command again");
     }
+    if (!context_.flags.is_json()) PrintLine(kReinstallAdvice);
     return PrintResult(steps, "Site " + site_ + " is now primary.");
   }
 
