@@ -473,6 +473,13 @@ TEST_F(Promises, AMissingListOfPluginsIsNeverAPass) {
     EXPECT_EQ(FindState(promise), "could_not_run") << promise;
 }
 
+TEST_F(Promises, MetricsBehindASeparateHttpPortNeedAnUpgradeAndNoPlugin) {
+  survey_.members[0].metrics = {};
+  AddPlugin(0, "api", "api-etcd", "http_listen", "http://127.0.0.1:2382");
+  EXPECT_EQ(ListCauses(), "not_checked a");
+  EXPECT_TRUE(Diagnose(survey_).findings[0].advice().starts_with("Upgrade all members"));
+}
+
 TEST_F(Promises, AnOlderMemberIsUncheckedOnce) {
   survey_.members[1].metrics = ParseMetrics("\nkeyway_is_read_replica 0\n");
   EXPECT_EQ(ListCauses(), "not_checked b");

@@ -144,8 +144,9 @@ void ParseReport(std::string_view text, doctor::ReportParser* parser, doctor::Se
   view->node_options = *out->mutable_node_options() = configuration.node_options;
   for (const std::string& version : view->OptionValues("api-etcd", "etcd_version"))
     out->mutable_status()->set_version(version);
+  // With http_listen, the client URLs serve only gRPC.
   const bool has_metrics_page =
-      !out->member().clienturls().empty() &&
+      !out->member().clienturls().empty() && view->OptionValues("api-etcd", "http_listen").empty() &&
       std::ranges::count(view->plugins, "metrics-prometheus", &keywaypb::PluginInfo::id) != 0;
   if (!has_metrics_page) {
     for (const keywaypb::Sample& sample : view->metrics.samples) {

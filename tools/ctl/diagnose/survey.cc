@@ -42,13 +42,18 @@ void ReadMetrics(const Context& context, MemberView* view, std::string* maybe_da
     view->metrics.AddText(view->metrics_page);
 }
 
+// Returns how far a clock is ahead that showed `seconds` at some moment since `asked_s`.
+int64_t MeasureClockAhead(int64_t seconds, int64_t asked_s) {
+  return seconds - std::clamp<int64_t>(seconds, asked_s, std::max(asked_s, std::time(nullptr)));
+}
+
 // The pages of one that answers.
 void ReadPages(const Context& context, MemberView* view) {
   std::string date, error;
   const int64_t asked_s = std::time(nullptr);
   ReadMetrics(context, view, &date);
   if (int64_t seconds = 0; ParseCalendarTime("%a, %d %b %Y %H:%M:%S GMT", date.c_str(), &seconds) != nullptr) {
-    view->clock_ahead_s = seconds - std::clamp<int64_t>(seconds, asked_s, std::max(asked_s, std::time(nullptr)));
+    view->clock_ahead_s = MeasureClockAhead(seconds, asked_s);
   }
   if (!view->metrics.empty() && !view->HasMetric("keyway_recent_requests")) {
     std::this_thread::sleep_for(std::chrono::seconds(1));
@@ -253,6 +258,7 @@ void ReadInspection(const Context& context, Survey* out) {
   const MemberView* const chosen = views.front();
   keywaypb::InspectClusterResponse cluster;
   Client client(context, {chosen->endpoint});
+  const int64_t asked_s = std::time(nullptr);
   if (client.Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk) {
     if (client.status().code != KW_UNIMPLEMENTED) out->inspection_error = client.error();
     return;
@@ -274,6 +280,10 @@ void ReadInspection(const Context& context, Survey* out) {
       // A member has no client URL until it has joined.
       if ((view.answers() || view.endpoint.empty()) && view.metrics.empty()) {
         view.metrics.samples.assign(report.samples().begin(), report.samples().end());
+        // The report then stands in for all pages, such as those that a port for gRPC alone does not serve.
+        if (view.metrics.empty()) continue;
+        view.plugins_error.clear();
+        view.clock_ahead_s = MeasureClockAhead(report.time_ms() / 1000, asked_s);
       }
     }
   }
