@@ -69,6 +69,29 @@ TEST(Bbolt, WhatIsWrittenIsRead) {
   }
 }
 
+TEST(Bbolt, AScanContinuesAfterAnyKey) {
+  const Items items = Numbered(1500, 1000);  // The tree has three levels.
+  const std::string file = FileOf({{"b", items}});
+  Reader reader;
+  std::string error;
+  ASSERT_TRUE(reader.Open(file, &error));
+  const auto find_next = [&](const std::string& after) {
+    std::string next;
+    EXPECT_TRUE(reader.ScanAfter("b", after, &error, [&next](std::string_view key, std::string_view) {
+      next = key;
+      return false;
+    }));
+    return next;
+  };
+  std::string previous;
+  for (const auto& [key, value] : items) {
+    ASSERT_EQ(find_next(previous), key);
+    ASSERT_EQ(find_next(previous + " is missing"), key);
+    previous = key;
+  }
+  EXPECT_EQ(find_next(previous), "");
+}
+
 TEST(Bbolt, AScanEndsWhenItIsTold) {
   const std::string file = FileOf({{"b", Numbered(5000, 100)}});
   Reader reader;

@@ -46,6 +46,8 @@ class Reader {
 
   // As its first pages say.
   uint64_t bytes() const { return page_count_ * page_bytes_; }
+  // The number of the commit that Open() has found. Its pages stay intact until a writer has committed the next one.
+  uint64_t transaction() const { return transaction_; }
   // In order.
   std::vector<std::string> Buckets() const {
     std::vector<std::string> names;
@@ -59,12 +61,11 @@ class Reader {
   }
   // Visits only one leaf. For each branch on the way, `choose` gets the number of children and returns the index of one.
   [[nodiscard]] bool ScanLeaf(std::string_view bucket, std::string* error, Choose choose, Visit visit) const {
-    const auto found = buckets_.find(bucket);
-    if (found == buckets_.end()) return Fail(error, "there is no bucket \"" + std::string(bucket) + "\"");
-    Walk walk{.error = error, .pages_left = page_count_, .visit = std::move(visit), .choose = std::move(choose)};
-    const uint64_t root = Number<uint64_t>(found->second, 0);
-    if (root != 0) return VisitPage(root, 0, &walk);
-    return VisitElements(0, found->second.substr(kBucketBytes), 0, &walk);
+    return VisitBucket(bucket, {.error = error, .visit = std::move(visit), .choose = std::move(choose)});
+  }
+  // Visits only the items whose keys are greater than `key`, and reads no leaf that lies before `key`.
+  [[nodiscard]] bool ScanAfter(std::string_view bucket, std::string_view key, std::string* error, Visit visit) const {
+    return VisitBucket(bucket, {.error = error, .visit = std::move(visit), .after = key});
   }
 
  private:
@@ -77,6 +78,7 @@ class Reader {
     uint64_t pages_left = 0;  // More would be the same ones again.
     Visit visit = {};
     Choose choose = {};  // If it is empty, all children are visited.
+    std::string_view after = {};
     bool is_over = false;
     std::string_view last_key = {};
   };
@@ -133,6 +135,21 @@ class Reader {
     return true;
   }
 
+  bool VisitBucket(std::string_view bucket, Walk walk) const {
+    const auto found = buckets_.find(bucket);
+    if (found == buckets_.end()) return Fail(walk.error, "there is no bucket \"" + std::string(bucket) + "\"");
+    walk.pages_left = page_count_;
+    const uint64_t root = Number<uint64_t>(found->second, 0);
+    if (root != 0) return VisitPage(root, 0, &walk);
+    return VisitElements(0, found->second.substr(kBucketBytes), 0, &walk);
+  }
+
+  // Returns whether a branch's element, with which `from_here` begins, has a valid key that is not greater than `key`.
+  static bool BeginsBy(std::string_view from_here, std::string_view key) {
+    const uint64_t position = Number<uint32_t>(from_here, 0), key_bytes = Number<uint32_t>(from_here, 4);
+    return position + key_bytes <= from_here.size() && from_here.substr(position, key_bytes) <= key;
+  }
+
   bool VisitPage(uint64_t page, int depth, Walk* walk) const {
     if (page < 2 || page >= page_count_) return Fail(*walk, page, "is referenced, but is outside the file");
     const std::string_view head = file_.substr(page * page_bytes_, kHeadBytes);
@@ -167,6 +184,7 @@ class Reader {
       }
       const std::string_view key = from_here.substr(position, key_bytes);
       if (!is_leaf) {
+        if (!walk->after.empty() && i + 1 < count && BeginsBy(from_here.substr(kElementBytes), walk->after)) continue;
         if (!VisitPage(Number<uint64_t>(from_here, 8), depth + 1, walk)) return false;
         continue;
       }
@@ -184,7 +202,7 @@ class Reader {
     }
     if (walk->is_root && value.size() < kBucketBytes) return Fail(*walk, page, "has a bucket without a root");
     walk->last_key = key;
-    walk->is_over = !walk->visit(key, value);
+    if (walk->after.empty() || key > walk->after) walk->is_over = !walk->visit(key, value);
     return true;
   }
 
