@@ -27,7 +27,7 @@ keyway_host_library(keyway_system LIGHT FOLDER system
 # keywayctl links this library, so it must not depend on the rest of the kernel.
 keyway_host_library(keyway_common COLD FOLDER common
   SOURCES base_config.cc config_file.cc installation.cc machine_defaults.cc member_summary.cc start_undo.cc
-          store_engine.cc
+          generated_cluster.cc store_engine.cc
   LIBS keyway_layout keyway_plugin_host keyway_resources keyway_system)
 keyway_host_library(keyway_offline LIGHT FOLDER offline
   SOURCES bulk_load.cc etcd_replay.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc

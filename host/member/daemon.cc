@@ -37,6 +37,7 @@
 #include "host/system/service_manager.h"
 #include "host/data/set_aside_data.h"
 #include "host/common/config_file.h"
+#include "host/common/generated_cluster.h"
 #include "host/common/installation.h"
 #include "host/start/config_checks.h"
 #include "host/start/core_options.h"
@@ -106,6 +107,7 @@ class Daemon {
     std::vector<ConfigError> errors;
     std::string config_text;
     config_ = ReadConfigFile(options_.config_file, options_.data_dir, loader_, &errors, &config_text);
+    if (options_.restore && errors.empty()) CorrectGeneratedCluster(config_text, &config_, &errors);
     const size_t file_error_count = errors.size();
     const auto restart_check = options_.check_only ? RestartCheckRequest::ReadFromEnvironment() : std::nullopt;
     const bool is_offline = options_.recover || options_.restore || options_.exports;
@@ -245,6 +247,7 @@ class Daemon {
       ReportVolatileDisks(config_, plugins->PluginOptions(), &logger_, &metrics_);
     core::CoreConfig core = CoreConfigOf(config_, etcd_urls);
     core.policy.start.was_removed = swap.HasRemovedData();
+    AddPeerAliases(CoreDepsOf(*plugins, services_), &core);
     std::vector<ConfigError> errors = CheckMemberUrls(config_, plugins->transport());
     const std::string unmet =
         CompleteStartPolicy(config_, services_, *plugins, &core.policy.start);

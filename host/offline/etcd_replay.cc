@@ -9,6 +9,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "codec/decode.h"
+#include "host/common/record_limit.h"
 #include "kernel/auth/access.h"
 #include "kernel/auth/coding.h"
 #include "kernel/base/limits.h"
@@ -209,6 +210,11 @@ bool EtcdReplay::IsSurelyPermitted(const kw_txn& txn, const Sender& sender) cons
 
 absl::Status EtcdReplay::AppendTransaction(const kw_txn& txn, const kw_caller& caller) {
   constexpr size_t kAnyOps = size_t{1} << 30;  // etcd has checked its own limit before the proposal.
+  absl::Status size;
+  VisitPuts(txn, [&size](const kw_op& put) {
+    size.Update(CheckImportedSize("key", ToView(put.key), put.key.len + put.value.len));
+  });
+  if (!size.ok()) return size;
   std::string proposal;
   if (mvcc::Mvcc::CheckTxn(txn, kAnyOps).ok()) EncodeTxnProposal({.caller = caller}, txn, &proposal);
   if (proposal.empty() || proposal.size() > kEntryBytesMax - kProposalBatchBytes)

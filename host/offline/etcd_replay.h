@@ -34,7 +34,8 @@ class EtcdReplay {
   void SetMinorVersion(uint64_t minor) { minor_version_ = minor; }  // Of etcd's cluster, such as 5 for 3.5.
   void RaiseNoSpace(uint64_t member_id) { full_members_.insert(member_id); }
 
-  // Takes an etcdserverpb.InternalRaftRequest. An error says what kind of request it is that cannot be applied.
+  // Takes an etcdserverpb.InternalRaftRequest. An error says what kind of request it is that cannot be applied,
+  // except for OUT_OF_RANGE, which is the result of CheckImportedSize().
   absl::Status Add(std::string_view request);
   // The data of the log entries, in order.
   [[nodiscard]] const std::vector<std::string>& entries() const { return entries_; }

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "absl/strings/str_cat.h"
+#include "host/common/record_limit.h"
 #include "kernel/auth/coding.h"
 
 namespace keyway::core {
@@ -125,6 +126,13 @@ TEST_F(EtcdReplayTest, ATransactionIsRefusedOnlyIfReleasesOfEtcdDisagreeAboutIt)
       << "now the first lease does too";
   replay.SetMinorVersion(7);
   EXPECT_EQ(Add(EtcdTxn(NestedOp(PutOp("other"))), "alice"), "alice");
+}
+
+TEST_F(EtcdReplayTest, AValueThatASnapshotCannotCarryIsRefusedByItsKey) {
+  const absl::Status status =
+      replay.Add(EtcdTxn(NestedOp(PutOp("large", WireBytes(2, std::string(kImportedItemBytesMax, 'v'))))));
+  EXPECT_TRUE(absl::IsOutOfRange(status));
+  EXPECT_EQ(status.message().find("the key \"large\""), 0U) << status;
 }
 
 }  // namespace

@@ -5,6 +5,7 @@
 #include "host/offline/offline_recovery.h"
 #include "host/offline/state_import.h"
 #include "kernel/replica/snapshot/snapshot.h"
+#include "kernel/replica/store/meta_table.h"
 #include "kernel/service/maintenance/snapshot_chunk.h"
 
 namespace keyway::core {
@@ -24,6 +25,13 @@ std::optional<PlannedRecovery> PlanRecovery(RecoveryKind kind, const CoreConfig&
 
 bool IsForcePending(const CoreDeps& deps) {
   return OfflineRecovery::IsForcePending({deps.store_plugin, deps.store});
+}
+
+bool HasMemberId(const CoreDeps& deps) {
+  MetaTable meta;
+  std::string ignored;
+  return ReadMetaTable({deps.store_plugin, deps.store}, &meta, &ignored) && meta.identity.has_value() &&
+         meta.identity->member_id != 0;
 }
 
 bool ReadStore(const CoreConfig& config, const CoreDeps& deps,

@@ -69,6 +69,8 @@ std::optional<PlannedRecovery> PlanRecovery(RecoveryKind kind, const CoreConfig&
 // Returns whether a start with force_new_cluster needs a recovery. It needs none if the option has acted already, if
 // the node has never been a member, or if the start will refuse the store anyway.
 bool IsForcePending(const CoreDeps& deps);
+// Returns whether the node has bootstrapped, has joined or was restored. It is false if the store cannot be read.
+bool HasMemberId(const CoreDeps& deps);
 // Passes the contents of a recovered store to `visit`, in the chunks of a client's snapshot.
 bool ReadStore(const CoreConfig& config, const CoreDeps& deps,
                const std::function<void(const kw_reply& chunk)>& visit, std::string* error);

@@ -5,6 +5,7 @@
 #include <span>
 #include <utility>
 
+#include "host/common/record_limit.h"
 #include "kernel/base/limits.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/replica/membership/discovery.h"
@@ -116,12 +117,22 @@ bool StateImport::Take(std::string_view item, std::string* error) {
     default:
       break;
   }
+  if (!size_error_.empty()) {
+    *error = size_error_;
+    return false;
+  }
   if (!is_sound || !reader.ok()) {
     *error = std::string("the backup has an invalid item of kind '") + kind + "' after revision " +
              std::to_string(last_.main);
     return false;
   }
   return true;
+}
+
+bool StateImport::CheckSize(std::string_view subject, std::string_view name, size_t bytes) {
+  const absl::Status status = CheckImportedSize(subject, name, bytes);
+  if (!status.ok()) size_error_ = std::string(status.message());
+  return status.ok();
 }
 
 bool StateImport::TakeHead(Reader* reader) {
@@ -195,8 +206,9 @@ bool StateImport::TakeUser(Reader* reader) {
     user.roles.emplace_back(reader->Bytes());
   }
   std::sort(user.roles.begin(), user.roles.end());
-  Put(kTableUsers, ++users_.last_id, auth::Encode(name, user));
-  return reader->ok() && !name.empty();
+  const std::string value = auth::Encode(name, user);
+  Put(kTableUsers, ++users_.last_id, value);
+  return reader->ok() && !name.empty() && CheckSize("user", name, value.size());
 }
 
 bool StateImport::TakeRole(Reader* reader) {
@@ -210,8 +222,9 @@ bool StateImport::TakeRole(Reader* reader) {
   }
   std::stable_sort(role.permissions.begin(), role.permissions.end(),
                    [](const auto& a, const auto& b) { return a.key < b.key; });
-  Put(kTableUsers, ++users_.last_id, auth::Encode(name, role));
-  return reader->ok() && !name.empty();
+  const std::string value = auth::Encode(name, role);
+  Put(kTableUsers, ++users_.last_id, value);
+  return reader->ok() && !name.empty() && CheckSize("role", name, value.size());
 }
 
 bool StateImport::TakeRule(Reader* reader) {
@@ -250,6 +263,7 @@ bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {
   const bool is_next = sub <= INT32_MAX && revision > last_ && revision.main <= applied_.revision;
   if (!reader->ok() || !is_next || fields.key.empty() || fields.mod_revision != revision.main) return false;
   const SharedBytes record = mvcc::EncodeSealed(fields);
+  if (!CheckSize("key", fields.key, record.size())) return false;
   revision.crc32c = mvcc::SealedChecksum(record);
   digest_.Add(revision);
   batch_.PutRecord(revision, record);
@@ -281,6 +295,10 @@ bool StateImport::TakeEtcdRequest(Reader* reader, std::string* error) {
   const uint64_t index = reader->Varint();
   const absl::Status status = replay_->Add(reader->Bytes());
   if (status.ok()) return true;
+  if (absl::IsOutOfRange(status)) {
+    *error = std::string(status.message());
+    return false;
+  }
   *error = "entry " + std::to_string(index) + " of etcd's WAL is " + std::string(status.message()) +
            ", and Keyway cannot apply it. Start etcd on all members, wait until it is healthy, stop it with "
            "SIGTERM, and start Keyway again";

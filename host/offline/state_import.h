@@ -65,6 +65,7 @@ class StateImport {
 
  private:
   bool TakeHead(Reader* reader);
+  bool CheckSize(std::string_view subject, std::string_view name, size_t bytes);
   bool TakeLease(Reader* reader);
   bool TakeUser(Reader* reader);
   bool TakeRole(Reader* reader);
@@ -96,6 +97,7 @@ class StateImport {
   StateDigest digest_;   // Of all but the members.
   StoreBatch batch_;
   std::optional<EtcdReplay> replay_;  // It exists only for an adopted etcd.
+  std::string size_error_;            // Why an item that is well-formed was refused.
   bool has_requests_ = false;
   bool is_done_ = false;
 };

@@ -3,8 +3,10 @@
 
 #include <gtest/gtest.h>
 
+#include "host/common/record_limit.h"
 #include "host/offline/bulk_load.h"
 #include "kernel/replica/recovery.h"
+#include "kernel/replica/snapshot/snapshot.h"
 #include "kernel/replica/testing/replica_test_util.h"
 
 namespace keyway::core {
@@ -146,6 +148,34 @@ TEST_F(StateImportTest, AnAdoptedEtcdKeepsItsTermAndItsRequestsAreCommittedEntri
   EXPECT_EQ(ReadHistory(member->state, 0).front().kind, ForkKind::kRestore);
   EXPECT_TRUE(Import(New("a").get(), {head, Item('w', {31}, "\x7a\x01x")}).starts_with("entry 31 of etcd's WAL is"));
   EXPECT_NE(Import(New("a").get(), {Head("b", 9, 4), Item('w', {31}, compaction), "e"}), "");
+}
+
+TEST_F(StateImportTest, AnItemThatASnapshotCannotCarryIsRefusedByName) {
+  const std::string large(kImportedItemBytesMax, 'v');
+  const auto make_record = [&large](std::string_view key, int64_t revision, size_t value_bytes) {
+    const SharedBytes record = mvcc::EncodeRecord({.key = key,
+                                                   .value = std::string_view(large).substr(0, value_bytes),
+                                                   .create_revision = revision,
+                                                   .mod_revision = revision,
+                                                   .version = 1});
+    return Item('k', {static_cast<uint64_t>(revision), 0}, record.view());
+  };
+  const auto import = [](const std::string& item) { return Import(New("a").get(), {Head("b", 9, 0), item, "e"}); };
+  constexpr size_t kOtherFieldsBytes = 14;
+  EXPECT_TRUE(import(make_record("\n", 3, large.size() - kOtherFieldsBytes + 1)).starts_with("the key \"\\n\" takes"));
+  EXPECT_TRUE(import(Item('r', {}, "wide") + Item(1, {0}, large) + '\0').starts_with("the role \"wide\" takes"));
+
+  // The largest record follows a chunk that is almost full.
+  const std::unique_ptr<TestMember> member = New("a");
+  ASSERT_EQ(Import(member.get(), {Head("b", 9, 0), make_record("a", 2, kSnapshotChunkBytes - 1000),
+                                  make_record("b", 3, large.size() - kOtherFieldsBytes), "e"}),
+            "");
+  SnapshotReader reader(member->engine.store(), kSnapshotChunkBytes);
+  std::string chunk;
+  bool is_last = false;
+  ASSERT_TRUE(reader.Open() && reader.Next(&chunk, &is_last));
+  EXPECT_GT(chunk.size(), large.size());
+  EXPECT_LE(chunk.size(), kRequestBytesMax + kFrameSlackBytes);
 }
 
 // They would take each other for one cluster, and differ.

@@ -3,11 +3,15 @@
 
 #include <sys/random.h>
 
+#include <algorithm>
 #include <cstdint>
 
 #include "host/common/environment.h"
 #include "host/common/generated_config.h"
+#include "host/common/generated_cluster.h"
 #include "host/common/machine_defaults.h"
+#include "host/common/restart_check.h"
+#include "host/offline/offline.h"
 #include "host/start/client_urls.h"
 #include "kernel/base/check.h"
 
@@ -83,6 +87,15 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.random_seed = RandomSeed();
   for (uint64_t& seed : core.token_key_seed) seed = RandomSeed();
   return core;
+}
+
+void AddPeerAliases(const core::CoreDeps& deps, core::CoreConfig* core) {
+  const auto words = ReadQuotedWords(kLauncherAliasesVariable).value_or(std::vector<std::string>());
+  if (words.empty() || core::HasMemberId(deps)) return;
+  for (size_t i = 0; i + 1 < words.size(); i += 2) {
+    const auto member = std::ranges::find(core->initial_members, words[i], &InitialMember::name);
+    if (member != core->initial_members.end()) member->peer_urls.push_back(words[i + 1]);
+  }
 }
 
 }  // namespace keyway

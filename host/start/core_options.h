@@ -14,4 +14,7 @@ namespace keyway {
 // Each call draws new random seeds.
 core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::string>& listen_client_urls);
 
+// Adds the aliases that keyway-etcd has found to the initial members, if the store in `deps` has no member ID yet.
+void AddPeerAliases(const core::CoreDeps& deps, core::CoreConfig* core);
+
 }  // namespace keyway

@@ -26,6 +26,7 @@
 #include "cli/etcd_names.h"
 #include "host/common/installation.h"
 #include "host/common/member_summary.h"
+#include "host/common/record_limit.h"
 #include "output/json.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/etcd_wal.hpp"
@@ -379,7 +380,7 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const Progres
     if (fault.empty()) fault = Sender(&keywayd, on_progress).SendAll(state, &records, flags);
     return fault.empty() ? keywayd.ReadUntil("done", said) : fault;
   };
-  return flags.replaces_data ? ReplaceMemberData(*directories, write_data) : write_data();
+  return flags.replaces_data ? ReplaceMemberData(*directories, flags, write_data) : write_data();
 }
 
 // Adds the members of the new cluster, so that a restore does not pass over their own backups.
@@ -471,11 +472,25 @@ std::string ExtendBump(int64_t highest, FoundBackup* found, int64_t* bump) {
   return "";
 }
 
+// Returns the error of the real restore for a record that is too large. Segments come from Keyway, and hold none.
+std::string CheckRecordSizes(const BackupState& state) {
+  const int64_t files_end = std::min(state.revision(), state.last_file().summary().end());
+  absl::Status status;
+  (void)state.ReadRecords(0, files_end, [&status](const BackupRecord& record) {
+    status.Update(CheckImportedSize("key", record.key, record.value.size()));
+  });
+  if (status.ok() || state.compact_revision() <= files_end) return MessageOf(status);
+  std::fprintf(stderr, "Warning: the real restore fails unless a later compaction has removed this value: %s.\n",
+               MessageOf(status).c_str());
+  return "";
+}
+
 // Checks the member's settings without touching its directory, which may still be in use.
 int RunDryRestore(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
   std::string text, error = flags.config_file.empty() ? ConfigOf(flags, &text) : StorePath(flags, &text);
   bool is_valid = true;
   if (error.empty() && !flags.config_file.empty()) error = CheckWithServer(flags, &is_valid);
+  if (error.empty()) error = CheckRecordSizes(*found->state);
   if (!error.empty()) return Fail(kError, error);
   if (!is_valid) {
     std::fprintf(stderr, "Warning: correct the errors in %s before the real restore.\n", flags.config_file.c_str());

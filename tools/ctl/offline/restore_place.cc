@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <cstring>
 
+#include "host/common/generated_cluster.h"
 #include "host/common/member_summary.h"
 #include "keyway/directory.hpp"
 #include "keyway/entry_names.hpp"
@@ -229,7 +230,7 @@ bool CanCheckBeforeRestore(const RestoreFlags& flags) {
   });
 }
 
-std::string ReplaceMemberData(const MemberDirectories& directories,
+std::string ReplaceMemberData(const MemberDirectories& directories, const RestoreFlags& flags,
                               const std::function<std::string()>& restore) {
   const absl::StatusOr<std::vector<std::string>> kept = SetDataAside(directories);
   if (!kept.ok()) return MessageOf(kept.status());
@@ -242,8 +243,8 @@ std::string ReplaceMemberData(const MemberDirectories& directories,
   const std::string token = directories.data / "cluster-token";
   const std::string old_token = token + "." + fs::path(kept->front()).filename().string();
   std::error_code code;
-  const bool has_token = fs::exists(fs::symlink_status(token, code));
-  std::string error = RenameIfPresent(token, old_token);
+  const bool has_token = !KeepsSavedToken(flags.config_file) && fs::exists(fs::symlink_status(token, code));
+  std::string error = has_token ? RenameIfPresent(token, old_token) : "";
   if (!error.empty()) return error + ". " + PutDataBack(*kept);
   if (error = restore(); error.empty()) return "";
 

@@ -34,7 +34,7 @@ bool CanCheckBeforeRestore(const RestoreFlags& flags);
 
 // Does the work of --replace: sets the data aside, prints where it is, and calls `restore`. If that fails, this function deletes
 // what it wrote and puts the earlier data back. `restore` must leave no process behind. Both return an error text.
-std::string ReplaceMemberData(const MemberDirectories& directories,
+std::string ReplaceMemberData(const MemberDirectories& directories, const RestoreFlags& flags,
                               const std::function<std::string()>& restore);
 
 }  // namespace keyway::ctl
