@@ -16,7 +16,8 @@ target_link_libraries(keyway_etcd_flags PUBLIC keyway_options keyway_release key
 
 add_library(keyway_etcd_adoption STATIC adoption/adoption.cc adoption/adoption_files.cc adoption/attempt.cc
             adoption/check.cc adoption/decision.cc adoption/etcd_cluster.cc adoption/etcd_copy.cc adoption/exchange.cc
-            adoption/member_flags.cc adoption/obstacles.cc adoption/probe_server.cc adoption/running_members.cc)
+            adoption/member_flags.cc adoption/obstacles.cc adoption/probe_server.cc adoption/running_members.cc
+            adoption/v2_store.cc)
 target_link_libraries(keyway_etcd_adoption PUBLIC keyway_etcd_flags keyway_etcd_file absl::time)
 # These use the SDK's network classes, some of which have the same names as the kernel's.
 set_source_files_properties(adoption/probe_server.cc adoption/running_members.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
@@ -33,4 +34,4 @@ keyway_compile_quickly(keyway_etcd_flags keyway_etcd_adoption keyway-etcd)
 keyway_test(NAME etcd_flags_test SOURCES etcd_flags_test.cc settings_test.cc base_file_test.cc log_files_test.cc
             LIBS keyway_etcd_flags)
 keyway_test(NAME adoption_test SOURCES adoption/decision_test.cc adoption/etcd_copy_test.cc adoption/files_test.cc
-            LIBS keyway_etcd_adoption)
+            adoption/v2_store_test.cc LIBS keyway_etcd_adoption)

@@ -58,6 +58,8 @@ struct Plan {
   std::string data_dir;
   std::vector<SelfSigned> certificates;
   InitialCluster initial_cluster;
+  std::vector<Member> aliases;           // Other URLs of the members, for a node that may be joining.
+  bool saves_token = false;              // The start writes kTokenFile, without waiting for a peer.
   Discovered from_dns;                   // Set if the members come from --discovery-srv.
   bool needs_discovery_service = false;  // The plan lists only this member until that service was asked.
   std::string log_level;  // Empty unless the user gave one, so that [node] log_level can apply.

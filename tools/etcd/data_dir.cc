@@ -287,6 +287,7 @@ std::string DataDir::Commit(const Plan& plan) {
   }
   if (error.empty() && sets_data_aside_)
     error = WriteText(path_ + kSetAsideFile, std::string(entry_names::kSetAsidePrefix));
+  if (error.empty() && plan.saves_token) error = WriteText(path_ + "/" + kTokenFile, initial.token);
   if (error.empty()) error = RenewStamp();
   if (!error.empty()) return error;
   if (!history_.is_initialized) undo_.SetNewStore(store_dir_);

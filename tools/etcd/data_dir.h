@@ -5,7 +5,8 @@
 //   keyway.toml           The configuration of the current start.
 //   initial-cluster.yaml  The --initial-* values of the last start, as an etcd configuration file.
 //   last-places           The store's directory and the base file of the last start, one on each line.
-//   cluster-token         The token that a peer has accepted. transport-tcp writes it.
+//   cluster-token         The token that a peer has accepted. transport-tcp writes it, or the importing member
+//                         of an adoption.
 //   members-of-dns        The answer of --discovery-srv at the first start.
 //   fixtures/             Generated certificates.
 //   member/keyway-stamp   A line with a random stamp, followed by a note for operators.
@@ -27,6 +28,7 @@
 #include <vector>
 
 #include "config.h"
+#include "host/common/generated_cluster.h"
 #include "host/common/start_undo.h"
 
 namespace keyway::etcd_flags {
@@ -34,7 +36,9 @@ namespace keyway::etcd_flags {
 // The lines that precede Plan::toml in keyway.toml.
 inline constexpr std::string_view kConfigHeader =
     "# Generated from etcd's flags at every start. Changes to this file are lost.\n"
-    "# See /usr/share/doc/keyway/start/etcd-drop-in.md.\n";
+    "# See /usr/share/doc/keyway/start/etcd-drop-in.md.\n"
+    "# [cluster.members] lists no DNS aliases.\n";
+static_assert(kConfigHeader.ends_with(kNoAliasesLine));
 
 // After an adoption, member/snap/db is a link to this missing path, so that etcd cannot create a database.
 inline constexpr char kAdoptedDatabaseLink[] = "adopted-by-keyway/do-not-start-etcd-here";

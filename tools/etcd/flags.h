@@ -72,6 +72,9 @@ struct Settings {
   bool wants_version = false;
   bool wants_config = false;  // --print-config
   bool wants_check = false;   // --check-adoption
+  // An adoption sets these when it replaces --initial-cluster and --initial-cluster-token.
+  bool has_exact_members = false;
+  bool has_agreed_token = false;
 
   // What was given, else etcd's default.
   std::string Value(std::string_view name) const;

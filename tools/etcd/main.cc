@@ -31,6 +31,7 @@
 #include "toml.h"
 #include "host/common/generated_config.h"
 #include "host/common/installation.h"
+#include "host/common/restart_check.h"
 #include "text/calendar_time.h"
 
 namespace keyway::etcd_flags {
@@ -121,6 +122,17 @@ void MaskSecretArguments(int argc, char** argv) {
       std::memset(value, '*', std::strlen(value));
     }
   }
+}
+
+void ExportAliases(const Plan& plan) {
+  constexpr size_t kAliasesBytesMax = 64 << 10;  // exec() refuses a variable of 128 KiB.
+  std::string words;
+  for (const Member& member : plan.aliases) {
+    for (const std::string& url : member.urls) {
+      if (words.size() < kAliasesBytesMax) words += JoinQuotedWords({member.name, url});
+    }
+  }
+  setenv(kLauncherAliasesVariable, words.c_str(), 1);
 }
 
 // Replaces this process by keywayd. Under a name such as "etcd", the process keeps that name and its flags, because
@@ -221,10 +233,11 @@ bool JoinsOtherMembers(const Settings& settings) {
 std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* settings, DataDir* data_dir, LogOutputs* log) {
   const std::string path = DataDirOf(*settings);
   if (!data_dir->Claim()) return path + ": locked: another process uses this directory. Stop that process first";
-  const auto prepare = [&](const Plan& plan, const DataDir& attempt_dir, std::vector<std::string> warnings) {
+  const auto prepare = [&](const Plan& plan, const DataDir* maybe_attempt_dir, std::vector<std::string> warnings) {
     const std::string error = OpenLog(plan, user_umask, log, &warnings);
     WarnOnce(warnings, plan, *log);
-    return error.empty() ? CheckConfig(plan, attempt_dir) : Failure{1, error};
+    if (!error.empty()) return Failure{1, error};
+    return maybe_attempt_dir == nullptr ? Failure{} : CheckConfig(plan, *maybe_attempt_dir);
   };
   const absl::Status adopted = AdoptEtcdData(*settings, outside, *data_dir, prepare, *log);
   if (!adopted.ok()) return "cannot adopt etcd's data in " + path + ": " + std::string(adopted.message());
@@ -339,6 +352,7 @@ int Main(int argc, char** argv) {
   log.Export(plan.log_rotation ? &*plan.log_rotation : nullptr);
   ExportRestartInputs(arguments, settings, outside.base, data_dir);
   setenv(kLauncherAdoptsVariable, settings.IsOn("adopt-etcd-data") ? "true" : "false", 1);
+  ExportAliases(plan);
   const int exit_code = BecomeNode(plan, data_dir, argv);
   data_dir.Rollback();
   return exit_code;

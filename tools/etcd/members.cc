@@ -145,26 +145,28 @@ void TakeToken(Draft* draft, const History& history) {
     source = file;
   }
   draft->plan.initial_cluster.token = token;
+  draft->plan.saves_token = draft->settings.has_agreed_token;
   draft->toml.Set("cluster", "token", Quoted(token), source);
   // With a token file, an empty node adopts the token of whoever connects. With auto it must know the token itself.
   if (draft->plan.initial_cluster.state != "auto" && draft->PluginOf("transport") == "transport-tcp")
     draft->toml.Set("transport", "token_file", Quoted(file), "");
 }
 
-// etcd compares peer URLs by address, and the kernel compares them as text. A joining member therefore lists every name
-// under which the cluster may know a member.
-void AddAliases(const Outside& outside, std::vector<Member>* members) {
+// Returns the other names under which the cluster may know each member. See kLauncherAliasesVariable.
+std::vector<Member> FindAliases(const Outside& outside, const std::vector<Member>& members) {
   constexpr size_t kUrlsMax = 32;  // The kernel's limit for one member.
   std::set<std::string> seen;
-  for (const Member& member : *members) seen.insert(member.urls.begin(), member.urls.end());
-  for (Member& member : *members) {
-    const std::vector<std::string> listed = member.urls;
-    for (const std::string& url : listed) {
+  for (const Member& member : members) seen.insert(member.urls.begin(), member.urls.end());
+  std::vector<Member> aliases;
+  for (const Member& member : members) {
+    std::vector<std::string>& found = aliases.emplace_back(Member{member.name, {}}).urls;
+    for (const std::string& url : member.urls) {
       for (const std::string& alias : outside.find_aliases(url)) {
-        if (member.urls.size() < kUrlsMax && seen.insert(alias).second) member.urls.push_back(alias);
+        if (member.urls.size() + found.size() < kUrlsMax && seen.insert(alias).second) found.push_back(alias);
       }
     }
   }
+  return aliases;
 }
 
 }  // namespace
@@ -218,9 +220,10 @@ void TakeMembers(Draft* draft, const Outside& outside) {
   if (initial.state != "new") {
     draft->toml.Set("cluster", "state", Quoted(initial.state), draft->Source(kStateFlag));
   }
-  if (initial.state == "existing") {
+  if (initial.state == "existing" && !draft->settings.has_exact_members) {
     const bool may_be_joining = !history.accepted_token.has_value() && members.size() > 1;
-    if (may_be_joining && outside.find_aliases != nullptr) AddAliases(outside, &members);
+    if (may_be_joining && outside.find_aliases != nullptr)
+      draft->plan.aliases = FindAliases(outside, members);
   }
   for (const Member& member : members) {
     draft->toml.Set("cluster.members", member.name, Quoted(member.urls), source);

@@ -4,6 +4,7 @@
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 
@@ -23,7 +24,7 @@ from harness.client import grpc, rpc
 from harness.cluster import WAIT_S, add_member, free_port, promote_member, wait_settled, wait_until
 from harness.console_api import send
 from harness.control_plane import on_keyway_by_itself  # noqa: F401
-from harness.ctl import ctl, make_connection_flags
+from harness.ctl import ctl, make_connection_flags, run_keywayctl
 from harness.doctor import diagnose
 from harness.launcher import KEYWAY_ETCD
 
@@ -209,6 +210,72 @@ def test_the_check_and_the_adoption_find_the_same_obstacles(make_etcd):
     put_key(b, b"on Keyway")
 
 
+@pytest.mark.slow
+def test_the_check_fails_while_a_voter_is_frozen(make_etcd):
+    a, _, c = make_etcd(3)
+    c.process.send_signal(signal.SIGSTOP)
+    try:
+        done = run_check(a)
+    finally:
+        c.process.send_signal(signal.SIGCONT)
+    assert done.returncode == 1
+    assert f"Obstacle: the voter c is unreachable ({c.peer_url}: it accepts connections" in done.stdout
+
+
+@pytest.mark.slow
+def test_a_value_that_no_snapshot_can_carry_is_refused_until_it_is_compacted(make_etcd, tmp_path):
+    node = make_etcd(1, f"--max-request-bytes={64 << 20}").one
+    node.client.put(b"large", bytes(35 << 20))
+    revision = node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"large")).header.revision
+    refusal = 'the key "large" takes'
+    backup = tmp_path / "backup.db"
+    ctl(f"--endpoints={node.endpoint}", "snapshot", "save", backup)
+
+    done = run_check(node)
+    assert done.returncode == 1 and f"Obstacle: {refusal}" in done.stdout, done.stdout
+    for words in (["import"], ["snapshot", "restore"], ["snapshot", "restore", "--dry-run"]):
+        assert refusal in run_keywayctl(*words, backup, "--data-dir", tmp_path / "new", code=1).stderr
+    check_all_refuse(node.cluster, refusal)
+
+    start_program(node, peers.etcd()).wait_settled()
+    node.client.KV.Compact(rpc.CompactionRequest(revision=revision, physical=True))
+    node.stop()
+    assert run_check(node).returncode == 0
+    start_keyway(node).wait_settled()
+
+
+@pytest.mark.slow
+def test_the_members_agree_on_a_secret_token_log_their_commit_and_restore_one_cluster(make_etcd, tmp_path):
+    cluster = make_etcd(3)
+    a, b, _ = cluster
+    a.stop()
+    revision = put_key(b, b"key")  # The source is therefore another member.
+    for node in cluster:
+        node.kill()
+    cluster.options["etcd_flags"].append("--log-level=error")
+    for node in cluster:
+        cluster.token = "etcd-cluster" if node is not a else "only a has this secret"
+        start_keyway(node)
+    wait_settled(cluster)
+    ctl(f"--endpoints={a.endpoint}", "snapshot", "save", tmp_path / "backup.db")
+    stop_together(cluster)
+
+    restored = set()
+    for node in cluster:
+        assert "adoption_committed" in read_current_log(node)
+        assert (node.data_dir / "cluster-token").read_text() == "only a has this secret"
+        config = node.data_dir / "keyway.toml"
+        restored.add(
+            ctl("snapshot", "restore", tmp_path / "backup.db", "--replace", "--config", config, "-w", "json")
+        )
+    assert len(restored) == 1
+    for node in cluster:
+        cluster.token = f"flag of {node.name}"
+        start_keyway(node)
+    wait_settled(cluster)
+    assert read_revision(a, b"key") == revision
+
+
 def check_all_refuse(cluster, text):
     stop_together(cluster)
     for node in cluster:
@@ -242,6 +309,11 @@ def test_a_waiting_member_is_alive_but_not_ready_and_clients_pass_it_by(make_etc
 def test_v2_keys_are_dropped_only_on_request_and_warnings_come_first(make_etcd):
     node = make_etcd(1, "--enable-v2", release=peers.etcd_3_5).one
     assert send(node.endpoint, "/v2/keys/service/leader?value=a", method="PUT").status == 201
+    for path, method in (("/lock", "PUT"), ("/queue", "POST")):
+        created = send(node.endpoint, f"/v2/keys{path}?value=a", method=method).json["node"]
+        deletion = f"/v2/keys{created['key']}?prevIndex={created['modifiedIndex']}"
+        assert send(node.endpoint, deletion, method="DELETE").status == 200
+    assert send(node.endpoint, "/v2/keys/service/leader?prevValue=b", method="DELETE").status == 412
     node.stop()
     check_refusal(start_keyway(node), "1 key of the v2 API, such as /service/leader")
     node.cluster.options["etcd_flags"].append("--v2-deprecation=write-only-drop-data")

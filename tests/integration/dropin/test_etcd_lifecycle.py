@@ -7,6 +7,7 @@ import re
 import shutil
 import socket
 import subprocess
+import tempfile
 
 import pytest
 
@@ -14,6 +15,7 @@ from harness import paths, peers, pki, releases
 from harness.client import Client
 from harness.cluster import free_port, wait_until
 from harness.ctl import run_keywayctl
+from harness.doctor import diagnose
 from harness.launcher import KEYWAY_ETCD, Launched
 
 JOINED = "established TCP streaming connection with remote peer"
@@ -118,6 +120,46 @@ def test_a_member_joins_under_other_names_of_the_hosts(member, in_cluster, in_fl
     members = f"{a.entry},{b.entry}".replace("127.0.0.1", in_flags)
     b.start(f"--initial-cluster={members}", "--initial-cluster-state=existing")
     wait_until("b has the data", lambda: b.values() == [b"v"])
+    assert a.peer_url.replace("127.0.0.1", in_cluster) not in (b.data_dir / "keyway.toml").read_text()
+
+
+def test_the_files_of_a_first_member_and_of_a_joined_one_restore_one_cluster(member, tmp_path):
+    a, b = member("a"), member("b")
+    members = f"--initial-cluster={a.entry},{b.entry}"
+    a.start(f"--initial-cluster={a.entry}", "--initial-cluster-token=only a knows it").wait_ready()
+    a.ctl("put", "k", "v")
+    a.ctl("member", "add", "b", "--learner", f"--peer-urls={b.peer_url}")
+    b.start(members, "--initial-cluster-state=existing")
+    wait_until("b has the data", lambda: b.values() == [b"v"])
+    a.ctl("snapshot", "save", tmp_path / "backup.db")
+    a.run.kill()
+    a.start(members).wait_ready().kill()
+    b.run.kill()
+
+    def restore(file):
+        target = tempfile.mkdtemp(dir=tmp_path)
+        words = ["snapshot", "restore", tmp_path / "backup.db", "--config", file, "--data-dir", target]
+        done = run_keywayctl(*words, code=None)
+        return re.findall(r"Cluster ID: .*\nVoters: .*", done.stdout) or done.stderr
+
+    expected, file = restore(a.data_dir / "keyway.toml"), b.data_dir / "keyway.toml"
+    assert expected[0].endswith(f"{a.entry}, {b.entry}")
+    assert restore(file) == expected
+
+    # Release 0.7 listed the aliases in the file, and had no note about them.
+    text = re.sub(r"# .* no DNS aliases.*\n", "", file.read_text())
+    alias = a.peer_url.replace("127.0.0.1", "localhost")
+    assert alias not in text
+    file.write_text(text.replace(f'"{a.peer_url}"', f'"{a.peer_url}", "{alias}"'))
+    assert restore(file) == expected
+    (b.data_dir / "initial-cluster.yaml").unlink()
+    assert "these URLs may include DNS aliases" in restore(file)
+
+
+def test_doctor_checks_a_member_whose_client_port_serves_only_grpc(member):
+    a = member("a")
+    a.start(f"--listen-client-http-urls=http://127.0.0.1:{free_port()}").wait_ready()
+    wait_until("doctor verifies all", lambda: not diagnose(f"--endpoints={a.endpoint}").list_causes())
 
 
 def test_a_start_with_a_bad_configuration_leaves_nothing_behind(member):

@@ -18,9 +18,17 @@ absl::Status AdoptEtcdData(const Settings& settings, const Outside& outside, con
   const bool is_committed =
       record.phase == AdoptionPhase::kCommitted && (files.IsSealed() || !data_dir.HoldsEtcdData());
   const bool is_requested = settings.IsOn("adopt-etcd-data") && data_dir.HoldsEtcdData();
+  if (status.ok() && record.phase == AdoptionPhase::kFinished && files.LacksDatabaseLink() &&
+      !data_dir.HoldsEtcdData()) {
+    data_dir.ActAsOwner();
+    return files.LinkDatabase();
+  }
   if (!status.ok() || (!is_committed && !is_requested)) return status;
   data_dir.ActAsOwner();
-  if (is_committed) return files.Finish(record);
+  if (is_committed) {
+    AdoptionAttempt(settings, files, &record).RepeatCommitEvent(outside, prepare, log);
+    return files.Finish(record);
+  }
   if (data_dir.history().is_initialized) return absl::FailedPreconditionError(kHoldsBothText);
   AdoptionAttempt attempt(settings, files, &record);
   status = attempt.Prepare(outside, prepare, log);
@@ -30,8 +38,8 @@ absl::Status AdoptEtcdData(const Settings& settings, const Outside& outside, con
   files.DeleteAttempts();
   const std::string way_back =
       files.IsSealed()
-          ? ". This directory is sealed. If no member has logged adoption_committed, stop all members and "
-            "delete " +
+          ? ". This directory is sealed. If no member has logged adoption_committed or has the directory "
+            "member/snap/removed-0, stop all members and delete " +
                 files.data_dir() + "/proxy before you start etcd"
           : ". etcd's data is unchanged";
   return absl::Status(status.code(), std::string(status.message()) + way_back);
@@ -48,6 +56,11 @@ absl::Status ApplyAdoptedMembers(const History& history, Settings* settings) {
     record.members[record.member_id].peer_urls = settings->List("initial-advertise-peer-urls");
   if (record.flags_checksum == ChecksumMemberFlags(*settings))
     SetInitialCluster(record.members, record.member_id, settings);
+  // The first start saves the token in its own file, where operators can change it.
+  if (!record.token.empty() && !history.is_initialized) {
+    settings->given["initial-cluster-token"] = {record.token, "adopted from etcd"};
+    settings->has_agreed_token = true;
+  }
   if (settings->Value("initial-cluster-state") == "new")
     settings->given["initial-cluster-state"] = {"existing", "adopted from etcd"};
   return status;

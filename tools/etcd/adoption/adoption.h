@@ -11,9 +11,9 @@
 
 namespace keyway::etcd_flags {
 
-// Checks the configuration that has been written to the directory, opens the log, and prints the warnings about flags.
+// Opens the log, prints the warnings about flags, and checks the configuration in the directory, unless that is null.
 using PrepareAttempt =
-    std::function<Failure(const Plan&, const DataDir&, const std::vector<std::string>& warnings)>;
+    std::function<Failure(const Plan&, const DataDir*, const std::vector<std::string>& warnings)>;
 
 inline constexpr char kHoldsBothText[] =
     "the directory also holds Keyway's data, and either may be newer. Use a directory with only the data to "

@@ -42,11 +42,13 @@ nlohmann::json EncodeRecord(const AdoptionRecord& record) {
                                  {"members", record.members},
                                  {"has_imported", false},
                                  {"is_sealed", false}};
-  return {{"phase", record.phase},
-          {"member_id", record.member_id},
-          {"source", source},
-          {"imported_attempt", record.imported_attempt},
-          {"flags_checksum", record.flags_checksum}};
+  nlohmann::json json = {{"phase", record.phase},
+                         {"member_id", record.member_id},
+                         {"source", source},
+                         {"imported_attempt", record.imported_attempt},
+                         {"flags_checksum", record.flags_checksum}};
+  if (!record.token.empty()) json["token"] = record.token;
+  return json;
 }
 
 AdoptionRecord DecodeRecord(const nlohmann::json& json) {
@@ -58,10 +60,16 @@ AdoptionRecord DecodeRecord(const nlohmann::json& json) {
           .etcd_index = source.at("applied_index").get<uint64_t>(),
           .members = source.at("members").get<EtcdMembers>(),
           .imported_attempt = json.at("imported_attempt").get<uint64_t>(),
-          .flags_checksum = json.at("flags_checksum").get<uint64_t>()};
+          .flags_checksum = json.at("flags_checksum").get<uint64_t>(),
+          .token = json.value("token", "")};
 }
 
 bool IsPresent(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
+
+bool IsDatabaseLink(const fs::path& path) {
+  std::error_code ignored;
+  return fs::read_symlink(path, ignored) == kAdoptedDatabaseLink;
+}
 
 absl::Status WriteDurably(const std::string& path, std::string_view text) {
   return ReplaceFile(path, text) ? absl::OkStatus() : absl::ErrnoToStatus(errno, "cannot write " + path);
@@ -78,6 +86,7 @@ absl::Status MoveEtcdFilesAside(const std::string& directory) {
   std::vector<fs::path> files;
   for (auto at = code ? fs::directory_iterator() : fs::directory_iterator(directory, code);
        !code && at != fs::directory_iterator(); at.increment(code)) {
+    if (IsDatabaseLink(at->path())) continue;  // It would replace etcd's database.
     const std::string name = at->path().filename();
     for (const char* suffix : {".db", ".snap", ".wal", ".tmp", ".broken"}) {
       if (("." + name).ends_with(suffix)) files.push_back(at->path());
@@ -140,8 +149,9 @@ absl::Status AdoptionFiles::Save(const AdoptionRecord& record) const {
 
 // Through another user's link, root would give its own files to that user.
 absl::Status AdoptionFiles::CheckLinks() const {
+  const std::string database = IsDatabaseLink(GetDatabasePath()) ? snap_dir_ : GetDatabasePath();
   for (const std::string& path :
-       {GetDatabasePath(), snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kDefaultWalDir + kKeptDir,
+       {database, snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kDefaultWalDir + kKeptDir,
         data_dir_ + kAttemptsDir, store_dir_}) {
     const std::string fault = ::geteuid() == 0 ? FaultOfLinks(path) : "";
     if (!fault.empty()) return absl::PermissionDeniedError(fault);
@@ -164,9 +174,23 @@ absl::Status AdoptionFiles::CheckLeftovers() const {
   return absl::OkStatus();
 }
 
+bool AdoptionFiles::LacksDatabaseLink() const {
+  std::error_code ignored;
+  return IsPresent(snap_dir_) && !fs::exists(fs::symlink_status(GetDatabasePath(), ignored));
+}
+
+absl::Status AdoptionFiles::LinkDatabase() const {
+  if (absl::Status status = CheckLinks(); !status.ok()) return status;
+  std::error_code ignored;
+  fs::create_symlink(kAdoptedDatabaseLink, GetDatabasePath(), ignored);
+  return SyncDirectory(snap_dir_);
+}
+
 absl::Status AdoptionFiles::Finish(AdoptionRecord record) const {
   absl::Status status = CheckLinks();
   if (status.ok()) status = MoveEtcdFilesAside(snap_dir_);
+  // etcd bootstraps an empty store only if it finds no WAL, so the link must exist before the WAL moves.
+  if (status.ok()) status = LinkDatabase();
   if (status.ok()) status = MoveEtcdFilesAside(wal_dir_);
   // With --wal-dir, etcd ignores a WAL that a restore or a move has left in the default place.
   if (status.ok() && IsPresent(data_dir_ + kDefaultWalDir))
@@ -183,10 +207,7 @@ absl::Status AdoptionFiles::Finish(AdoptionRecord record) const {
   DeleteAttempts();
   record.phase = AdoptionPhase::kFinished;
   record.imported_attempt = 0;
-  status = Save(record);
-  // The link comes last, or a repeated call would move it over etcd's database. A volume without links has only the seal.
-  if (status.ok()) fs::create_symlink(kAdoptedDatabaseLink, GetDatabasePath(), code);
-  return status;
+  return Save(record);
 }
 
 }  // namespace keyway::etcd_flags

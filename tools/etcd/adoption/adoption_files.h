@@ -5,7 +5,7 @@
 //   adopting/N/             One attempt's configuration and imported data. The next attempt deletes it.
 //   proxy                   The seal. etcd refuses a directory that has both this name and member/.
 //   adoption.json           An AdoptionRecord, with the number of its format.
-//   member/snap/db          A dangling link at the end. etcd's refusal invites operators to delete the seal. Without the link,
+//   member/snap/db          A dangling link after the commit. etcd's refusal invites operators to delete the seal. Without the link,
 //                           etcd would then serve an empty store, and delete Keyway's log in --wal-dir.
 //   member/snap/removed-0/  etcd's files after the commit. Those of the WAL are in removed-0/ of their own directory, so
 //                           no file changes its disk. Keyway's log, which may share that directory, ignores this name.
@@ -39,6 +39,8 @@ struct AdoptionRecord {
   EtcdMembers members = {};
   uint64_t imported_attempt = 0;  // It is 0 unless this member has committed as the source.
   uint64_t flags_checksum = 0;  // It tells whether the operator has changed the flags that name the members.
+  std::string token =
+      {};  // The cluster's token, if this member is the source and its own flag has another one.
 };
 
 class AdoptionFiles {
@@ -65,6 +67,10 @@ class AdoptionFiles {
   [[nodiscard]] absl::Status Seal() const;
   // Moves etcd's files aside, and passes the imported data to keywayd.
   [[nodiscard]] absl::Status Finish(AdoptionRecord record) const;
+  // Returns whether etcd could create a database in its snapshot directory.
+  [[nodiscard]] bool LacksDatabaseLink() const;
+  // Creates that link. A volume without links has only the seal, which is no error.
+  [[nodiscard]] absl::Status LinkDatabase() const;
 
  private:
   [[nodiscard]] absl::Status CheckLinks() const;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "adoption/attempt.h"
 
+#include <algorithm>
 #include <chrono>
 #include <filesystem>
 #include <future>
@@ -64,15 +65,14 @@ absl::Status AdoptionAttempt::Prepare(const Outside& outside, const PrepareAttem
   if (failure.exit_code != 0) return absl::InvalidArgumentError(failure.text);
   if (const std::string error = attempt_dir.Prepare(plan); !error.empty())
     return absl::UnavailableError(error);
-  if (failure = prepare(plan, attempt_dir, planned.warnings); failure.exit_code != 0)
+  if (failure = prepare(plan, &attempt_dir, planned.warnings); failure.exit_code != 0)
     return absl::InvalidArgumentError(failure.text);
   config_path_ = attempt_dir.ConfigPath();
   absl::StatusOr<MemberSummary> member = ReadMemberSummary(config_path_);
   if (!member.ok()) return member.status();
   member_ = *std::move(member);
-  log.Export(nullptr);
-  logger_.emplace(&clock_, ParseLogLevel(plan.log_level),
-                  plan.log_format == "json" ? LogFormat::kJson : LogFormat::kConsole, GetLogOutputs());
+  own_.token = plan.initial_cluster.token;
+  OpenLogger(plan, log);
   WarnOf(warnings);
   // A sealed member may not hear the source's report again, so it keeps the members that it has learned.
   if (!own_.is_sealed || record_.phase != AdoptionPhase::kWaiting || record_.member_id != own_.member_id) {
@@ -80,11 +80,37 @@ absl::Status AdoptionAttempt::Prepare(const Outside& outside, const PrepareAttem
     record_.SetSource(own_);
   }
   source_last_ = own_.last;
-  return OpenPorts();
+  return OpenPorts(ParseLogLevel(plan.log_level));
 }
 
-absl::Status AdoptionAttempt::OpenPorts() {
-  exchange_.emplace(DrawNonzeroNumber(), &clock_, &*logger_);
+// Operators decide by these few events whether etcd can be put back, so --log-level hides none of them.
+void AdoptionAttempt::OpenLogger(const Plan& plan, const LogOutputs& log) {
+  log.Export(nullptr);
+  logger_.emplace(&clock_, std::min<uint32_t>(ParseLogLevel(plan.log_level), KW_LOG_INFO),
+                  plan.log_format == "json" ? LogFormat::kJson : LogFormat::kConsole, GetLogOutputs());
+}
+
+void AdoptionAttempt::RepeatCommitEvent(const Outside& outside, const PrepareAttempt& prepare,
+                                        const LogOutputs& log) {
+  Plan plan;
+  Settings planned = settings_;
+  // The start that follows reports a fault of the flags or of the log. Until then, the event goes to standard error.
+  if (PlanAttempt(outside, {.member_id = record_.member_id, .members = record_.members}, directory_, &planned,
+                  &plan)
+          .exit_code == 0) {
+    (void)prepare(plan, nullptr, {});
+  }
+  OpenLogger(plan, log);
+  LogCommit();
+}
+
+void AdoptionAttempt::LogCommit() {
+  Log(&*logger_, KW_LOG_INFO, "adoption_committed",
+      {{"source", HexId(record_.source_id)}, {"etcd_index", record_.etcd_index}});
+}
+
+absl::Status AdoptionAttempt::OpenPorts(uint32_t log_level) {
+  exchange_.emplace(DrawNonzeroNumber(), &clock_, &*logger_, std::max<uint32_t>(log_level, KW_LOG_WARN));
   absl::Status status = exchange_->Start(config_path_, own_);
   if (status.ok()) status = exchange_->SetMembers(record_.members);
   // Only keywayd has the plugins of a statically linked distribution, and a single member can do without them.
@@ -153,7 +179,9 @@ absl::Status AdoptionAttempt::TakeStep(const Decision& decision, const Reports& 
     case Action::kCommit:
       KW_CHECK(source.import.id != 0 && own_.verified_import == source.import.id);
       record_.SetSource(source);
-      return decision.action == Action::kSeal ? SealDirectory() : Commit(number_);
+      if (decision.action == Action::kSeal) return SealDirectory();
+      AgreeOnToken(reports);
+      return Commit(number_);
     case Action::kJoin:
       // A learner may come after the others have started, and then knows only its own copy.
       if (absl::Status status = own_.is_sealed ? absl::OkStatus() : VerifyFit({}); !status.ok())
@@ -264,15 +292,25 @@ absl::Status AdoptionAttempt::HashKeys(const Reports& reports) {
 
 absl::Status AdoptionAttempt::VerifyFit(const ImportedData& import) {
   // The size with another engine says little about this member's.
-  const ImportedData data =
-      import.engine == member_.store_plugin ? import : EstimateImport(copy_.EstimateStore(), member_);
+  const StoreEstimate store = copy_.EstimateStore();
+  const ImportedData data = import.engine == member_.store_plugin ? import : EstimateImport(store, member_);
   std::vector<std::string> warnings;
-  absl::Status status = CheckQuota(data, member_, &warnings);
+  absl::Status status =
+      CheckQuota(settings_, data, EstimateGrowth(store, copy_.database_bytes(), member_), member_, &warnings);
   status.Update(
       CheckSpace(data, own_.import.id != 0 ? SpaceUse::kInstallImport : SpaceUse::kReceiveSnapshot, files_));
   WarnOf(warnings);
   if (status.ok()) own_.verified_import = import.id;
   return status;
+}
+
+// The other members learn the token from this one when they join.
+void AdoptionAttempt::AgreeOnToken(const Reports& reports) {
+  const Report& chosen = ChooseToken(reports);
+  record_.token = chosen.token == own_.token ? "" : chosen.token;
+  if (record_.token.empty()) return;
+  WarnOf({"the members' values of --initial-cluster-token differ. The cluster uses that of " +
+          record_.members.at(chosen.member_id).name});
 }
 
 absl::Status AdoptionAttempt::SealDirectory() {
@@ -292,8 +330,7 @@ absl::Status AdoptionAttempt::Commit(uint64_t imported_attempt) {
   record_.imported_attempt = imported_attempt;
   record_.flags_checksum = ChecksumMemberFlags(settings_);
   if (absl::Status status = files_.Save(record_); !status.ok()) return status;
-  Log(&*logger_, KW_LOG_INFO, "adoption_committed",
-      {{"source", HexId(record_.source_id)}, {"etcd_index", record_.etcd_index}});
+  LogCommit();
   return absl::OkStatus();
 }
 

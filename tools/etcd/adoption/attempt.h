@@ -28,9 +28,13 @@ class AdoptionAttempt {
   absl::Status Prepare(const Outside& outside, const PrepareAttempt& prepare, const LogOutputs& log);
   // Returns when the record is committed, or with the reason for a refusal.
   absl::Status Run();
+  // Takes the place of both after a commit. The process that committed may have been killed before it could log that.
+  void RepeatCommitEvent(const Outside& outside, const PrepareAttempt& prepare, const LogOutputs& log);
 
  private:
-  absl::Status OpenPorts();
+  void OpenLogger(const Plan& plan, const LogOutputs& log);
+  void LogCommit();
+  absl::Status OpenPorts(uint32_t log_level);
   Reports ExchangeReports();
   // Runs `work` on another thread while the reports keep flowing. `show_progress` is called every two seconds.
   absl::Status RunInBackground(const std::function<absl::Status()>& work,
@@ -44,6 +48,7 @@ class AdoptionAttempt {
   void DiscardImport();
   absl::Status HashKeys(const Reports& reports);
   absl::Status VerifyFit(const ImportedData& import);
+  void AgreeOnToken(const Reports& reports);
   absl::Status SealDirectory();
   absl::Status Commit(uint64_t imported_attempt);
 

@@ -55,6 +55,12 @@ std::string CheckMember(const Settings& settings, const Outside& outside, const 
   results->warnings = copy.warnings();
   results->Add(CheckFlags(settings, copy, &results->warnings));
   results->Add(files.CheckLeftovers());
+  if (const absl::Status sizes = copy.CheckItemSizes(); absl::IsUnavailable(sizes)) {
+    results->unchecked.push_back(absl::StrCat("the sizes of the values, because the database is unreadable (",
+                                              sizes.message(), "). The adoption checks them in any case"));
+  } else {
+    results->Add(sizes);
+  }
   Plan plan;
   Settings planned = settings;
   const Failure failure = PlanAttempt(outside, copy.report(), files.GetAttemptDir(0), &planned, &plan);
@@ -74,7 +80,8 @@ std::string CheckMember(const Settings& settings, const Outside& outside, const 
   std::printf("etcd's database has %s. Keyway's store will take %s %s.\n",
               FormatMegabytes(copy.database_bytes()).c_str(), IsEstimateClose(*member) ? "about" : "up to",
               FormatMegabytes(data.store_bytes).c_str());
-  results->Add(CheckQuota(data, *member, &results->warnings));
+  const uint64_t growth_bytes = EstimateGrowth(store, copy.database_bytes(), *member);
+  results->Add(CheckQuota(settings, data, growth_bytes, *member, &results->warnings));
   results->Add(CheckSpace(data, SpaceUse::kImport, files));  // Any voter may become the source.
   return DescribeDowntime(store, data, copy.report().members.size());
 }

@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "keyway/public_token.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -119,6 +120,20 @@ Decision ChooseNextStep(const Report& own, const Report& source, const Reports& 
 const Report& ChooseSource(const Reports& reports) {
   const auto rank = [](const auto& item) {
     return std::tuple(IsVoter(item.second), item.second.last, item.second.applied_index, item.first);
+  };
+  return std::ranges::max_element(reports, {}, rank)->second;
+}
+
+const Report& ChooseToken(const Reports& reports) {
+  const Report& source = ChooseSource(reports);
+  std::map<std::string, int> voter_counts;
+  for (const auto& [id, report] : reports) {
+    if (IsVoterIn(source.members, id)) ++voter_counts[report.token];
+  }
+  const auto rank = [&](const auto& item) {
+    const std::string& token = item.second.token;
+    return std::tuple(IsVoterIn(source.members, item.first) && !token.empty(), !IsPublicToken(token),
+                      voter_counts[token], item.first == source.member_id);
   };
   return std::ranges::max_element(reports, {}, rank)->second;
 }

@@ -48,6 +48,7 @@ struct Report {
   uint64_t verified_import = 0;  // The ID of the import that fits this member's disk and quota.
   std::string obstacle = {};     // Why this member gives up.
   bool is_sealed = false;        // etcd refuses the directory, so the copy cannot change.
+  std::string token = {};        // The member's --initial-cluster-token. Release 0.7 reports none.
 };
 using Reports = std::map<uint64_t, Report>;  // By member ID.
 
@@ -63,6 +64,10 @@ struct Decision {
 
 // Returns the most advanced report of a voter, or of a learner if no voter has reported. `reports` is not empty.
 const Report& ChooseSource(const Reports& reports);
+
+// Returns the report of a voter whose token the cluster takes. etcd ignores that flag after the bootstrap, so the tokens may
+// differ. A secret one is preferred to a well-known one, then the most common one, and then the source's.
+const Report& ChooseToken(const Reports& reports);
 
 // Returns the term that no member has exceeded.
 uint64_t FindHighestTerm(const Reports& reports);

@@ -65,6 +65,23 @@ TEST(AdoptionDecision, TheSourceIsTheVoterThatWouldWinAnElection) {
   EXPECT_EQ(ChooseSource(reports).member_id, 2U) << "a later term replaces the longer log";
 }
 
+TEST(AdoptionDecision, TheClusterTakesTheVotersMostCommonSecretToken) {
+  const auto choose = [](const std::array<const char*, kVoters + 1>& tokens) {
+    Reports reports =
+        MakeCleanReports({5, 5, 9, 5});  // The third member is the source, and the last one a learner.
+    for (auto& [id, report] : reports) {
+      report.members[kVoters] = {.name = "d", .is_learner = true};
+      report.token = tokens.at(id);
+    }
+    return ChooseToken(reports).token;
+  };
+  EXPECT_EQ(choose({"s3cr3t", "s3cr3t", "etcd-cluster", ""}), "s3cr3t");
+  EXPECT_EQ(choose({"s3cr3t", "etcd-cluster", "etcd-cluster", ""}), "s3cr3t");
+  EXPECT_EQ(choose({"s3cr3t", "s3cr3t", "0th3r", "0th3r"}), "s3cr3t");
+  EXPECT_EQ(choose({"s3cr3t", "0th3r", "th1rd", "s3cr3t"}), "th1rd");
+  EXPECT_EQ(choose({"", "", "etcd-cluster", "s3cr3t"}), "etcd-cluster") << "release 0.7 reports no token";
+}
+
 // Lets the members act until they can only wait, seal or refuse. `digests` are those of their keys.
 std::vector<Action> RunChecks(Reports* reports, std::array<uint64_t, kVoters> digests = {}) {
   std::vector<Action> actions(kVoters);

@@ -5,18 +5,19 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <ranges>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
+#include "absl/time/time.h"
 
 namespace keyway::etcd_flags {
 namespace {
 
 using Json = nlohmann::json;
 
-constexpr std::string_view kV2KeysRoot = "/1", kV2MembersRoot = "/0/members/";
-constexpr uint32_t kV2RequestField = 2, kAttributesRequestField = 1301;
+constexpr std::string_view kV2MembersRoot = "/0/members/", kV2VersionKey = "/0/version";
+constexpr uint32_t kV2RequestField = 2, kVersionRequestField = 1300, kAttributesRequestField = 1301;
 
 uint64_t ParseHexNumber(std::string_view text) {
   return std::strtoull(std::string(text).c_str(), nullptr, 16);
@@ -71,6 +72,31 @@ const Json& FindChildren(const Json& root, std::initializer_list<const char*> pa
   return *children;
 }
 
+// Reads all nodes but those below /0. The users of the v2 API are below /2, and their changes count too.
+V2Store ReadV2Nodes(const Json& store) {
+  V2Store nodes(store.value("CurrentIndex", uint64_t{0}));
+  std::vector<std::pair<std::string, const Json*>> pending;
+  for (const auto& top : store.at("Root").at("Children").items()) {
+    if (top.key() != "0") pending.emplace_back("/" + top.key(), &top.value());
+  }
+  while (!pending.empty()) {
+    const std::string path = std::move(pending.back().first);
+    const Json& node = *pending.back().second;
+    pending.pop_back();
+    for (const auto& child : node.at("Children").items())
+      pending.emplace_back(path + "/" + child.key(), &child.value());
+    absl::Time expiry;  // Go writes the year 1 for a key that does not expire.
+    const bool expires =
+        absl::ParseTime(absl::RFC3339_full, node.value("ExpireTime", ""), &expiry, nullptr) &&
+        expiry > absl::UnixEpoch();
+    nodes.SetNode(path, {.is_directory = !node.at("Children").is_null(),
+                         .value = node.value("Value", ""),
+                         .modified_index = node.value("ModifiedIndex", uint64_t{0}),
+                         .expiry = expires ? expiry : absl::InfiniteFuture()});
+  }
+  return nodes;
+}
+
 EtcdCluster ParseV2Store(std::string_view text) {
   const Json store = Json::parse(text);
   const Json& root = store.at("Root");
@@ -83,22 +109,7 @@ EtcdCluster ParseV2Store(std::string_view text) {
       attributes.update(Json::parse(part.at("Value").get<std::string>()));
     cluster.members[ParseHexNumber(member.key())] = ParseMember(attributes);
   }
-  for (std::vector<const Json*> directories = {&FindChildren(root, {"1"})}; !directories.empty();) {
-    const Json& children = *directories.back();
-    directories.pop_back();
-    for (const Json& node : children) {
-      if (!node.at("Children").is_null()) {
-        directories.push_back(&node.at("Children"));
-        continue;
-      }
-      absl::Time expiry;  // Go writes the year 1 for a key that does not expire.
-      const bool expires =
-          absl::ParseTime(absl::RFC3339_full, node.value("ExpireTime", ""), &expiry, nullptr) &&
-          expiry > absl::UnixEpoch();
-      cluster.v2_keys[node.at("Path").get<std::string>().substr(kV2KeysRoot.size())] =
-          expires ? expiry : absl::InfiniteFuture();
-    }
-  }
+  cluster.v2_store = ReadV2Nodes(store);
   return cluster;
 }
 
@@ -124,7 +135,9 @@ void ApplyMemberChange(const EtcdEntry& entry, uint64_t learners_max, EtcdCluste
   EtcdMembers& members = cluster->members;
   if (cluster->removals.contains(id)) return;
   if (kind == kRemove) {
-    if (members.erase(id) != 0) cluster->removals[id] = entry.position.index;
+    if (members.erase(id) == 0) return;
+    cluster->removals[id] = entry.position.index;
+    cluster->v2_store.CountChanges(2);  // etcd deletes the member, and records its ID.
     return;
   }
   const Json context = Json::parse(change.bytes[4]);
@@ -136,12 +149,15 @@ void ApplyMemberChange(const EtcdEntry& entry, uint64_t learners_max, EtcdCluste
   const auto learners =
       static_cast<uint64_t>(std::ranges::count_if(members | std::views::values, &EtcdMember::is_learner));
   if (kind == kUpdate) {
-    if (members.contains(id) && !has_taken_url) members[id].peer_urls = given.peer_urls;
+    if (!members.contains(id) || has_taken_url) return;
+    members[id].peer_urls = given.peer_urls;
   } else if (context.value("isPromote", false)) {
-    if (members.contains(id)) members[id].is_learner = false;
-  } else if (!has_taken_url && !(given.is_learner && learners >= learners_max)) {
-    members.emplace(id, given);
+    if (!members.contains(id) || !std::exchange(members[id].is_learner, false)) return;
+  } else if (has_taken_url || (given.is_learner && learners >= learners_max) ||
+             !members.emplace(id, given).second) {
+    return;
   }
+  cluster->v2_store.CountChanges(1);
 }
 
 void PublishMember(uint64_t id, const EtcdMember& attributes, EtcdCluster* cluster) {
@@ -149,28 +165,17 @@ void PublishMember(uint64_t id, const EtcdMember& attributes, EtcdCluster* clust
   if (member == cluster->members.end()) return;
   member->second.name = attributes.name;
   member->second.client_urls = attributes.client_urls;
+  cluster->v2_store.CountChanges(1);
 }
 
-// The conditions of a request are not evaluated. A write counts, and a conditional deletion does not, so no key is missed.
-void ApplyV2Request(const MessageFields& request, EtcdCluster* cluster) {
+void ApplyV2Request(std::string_view message, EtcdCluster* cluster) {
+  const MessageFields request(message);
   const std::string_view method = request.bytes[2], path = request.bytes[3];
+  if (!path.starts_with("/0/")) return cluster->v2_store.Apply(message);
+  if (method == "PUT" && path == kV2VersionKey) cluster->v2_store.CountChanges(1);
   if (method == "PUT" && path.starts_with(kV2MembersRoot) && path.ends_with("/attributes")) {
     PublishMember(ParseHexNumber(path.substr(kV2MembersRoot.size())),
                   ParseMember(Json::parse(request.bytes[4])), cluster);
-  }
-  if (!path.starts_with(kV2KeysRoot)) return;
-  std::string key(path.substr(kV2KeysRoot.size()));
-  const bool is_directory = request.numbers[5] != 0,
-             is_conditional = request.numbers[6] != 0 || request.numbers[7] != 0;
-  const bool is_recursive = request.numbers[12] != 0;
-  if ((method == "PUT" || method == "POST") && !is_directory) {
-    const auto expiry_ns = static_cast<int64_t>(request.numbers[9]);
-    if (method == "POST") key += "/*";  // etcd chooses the last part of the name.
-    cluster->v2_keys[key] = expiry_ns == 0 ? absl::InfiniteFuture() : absl::FromUnixNanos(expiry_ns);
-  } else if (method == "DELETE" && !is_conditional) {
-    std::map<std::string, absl::Time>& keys = cluster->v2_keys;
-    keys.erase(key);
-    if (is_recursive && !key.empty()) keys.erase(keys.lower_bound(key + "/"), keys.lower_bound(key + "0"));
   }
 }
 
@@ -179,11 +184,10 @@ void ApplyClusterEntry(const EtcdEntry& entry, uint64_t learners_max, EtcdCluste
   VisitMessageFields(entry.data, [&](uint32_t field, uint64_t, std::string_view bytes) {
     if (field == kV2RequestField) {
       // The entry is either the request itself, whose field 2 is the method, or an envelope for it.
-      const MessageFields bare(entry.data);
-      ApplyV2Request(bare.bytes[2] == "PUT" || bare.bytes[2] == "POST" || bare.bytes[2] == "DELETE"
-                         ? bare
-                         : MessageFields(bytes),
-                     cluster);
+      const bool is_bare = bytes == "PUT" || bytes == "POST" || bytes == "DELETE" || bytes == "SYNC";
+      ApplyV2Request(is_bare ? std::string_view(entry.data) : bytes, cluster);
+    } else if (field == kVersionRequestField) {
+      cluster->v2_store.CountChanges(1);
     } else if (field == kAttributesRequestField) {
       const MessageFields request(bytes);
       EtcdMember attributes;
@@ -233,7 +237,6 @@ absl::StatusOr<EtcdCluster> RecoverEtcdCluster(const EtcdClusterSources& sources
     for (const EtcdEntry& entry : wal.entries) {
       if (entry.position.index > index) ApplyClusterEntry(entry, sources.learners_max, &*cluster);
     }
-    std::erase_if(cluster->v2_keys, [now = absl::Now()](const auto& key) { return key.second <= now; });
     return *std::move(cluster);
   } catch (const Json::exception& error) {
     return absl::DataLossError(absl::StrCat("etcd's member list is damaged: ", error.what()));

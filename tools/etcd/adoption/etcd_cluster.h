@@ -13,8 +13,8 @@
 #include <string_view>
 
 #include "absl/status/statusor.h"
-#include "absl/time/time.h"
 #include "adoption/decision.h"
+#include "adoption/v2_store.h"
 #include "keyway/etcd_wal.hpp"
 
 namespace keyway::etcd_flags {
@@ -26,7 +26,7 @@ struct EtcdCluster {
   EtcdMembers members;
   std::map<uint64_t, uint64_t>
       removals;  // The entry's index by member ID. It is 0 for one that etcd has applied.
-  std::map<std::string, absl::Time> v2_keys;  // With their expiry.
+  V2Store v2_store;
 };
 
 struct EtcdClusterSources {

@@ -4,9 +4,12 @@
 #include <sys/file.h>
 
 #include <algorithm>
+#include <cstring>
 #include <random>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "host/common/record_limit.h"
 #include "kernel/base/coding.h"
 #include "kernel/base/log.h"
 
@@ -32,6 +35,55 @@ uint64_t ComputePaddedBytes(uint64_t value_bytes) {
   const uint64_t node_bytes = value_bytes + kNodeOverheadBytes;
   if (node_bytes <= kInlineBytesMax) return kPageBytes / ((kPageBytes - kPageHeaderBytes) / node_bytes);
   return ((value_bytes + kPageHeaderBytes + kPageBytes + 3) / kPageBytes * kPageBytes) + kNodeOverheadBytes;
+}
+
+// Checks the puts of an InternalRaftRequest, whose fields for a put and a transaction differ from those of a RequestOp.
+absl::Status CheckPutSizes(std::string_view request) {
+  const MessageFields outer(request);
+  std::vector<std::string_view> puts = {outer.bytes[4]};
+  for (std::vector<std::string_view> transactions = {outer.bytes[6]}; !transactions.empty();) {
+    const std::string_view transaction = transactions.back();
+    transactions.pop_back();
+    VisitMessageFields(transaction, [&](uint32_t field, uint64_t, std::string_view bytes) {
+      if (field == 1) return;  // This is a comparison.
+      const MessageFields operation(bytes);
+      puts.push_back(operation.bytes[2]);
+      transactions.push_back(operation.bytes[4]);
+    });
+  }
+  absl::Status status;
+  for (const std::string_view put : puts)
+    status.Update(CheckImportedSize("key", MessageFields(put).bytes[1], put.size()));
+  return status;
+}
+
+// A running etcd reuses the pages of a commit after its next one. The bucket is therefore read in short slices, and a slice
+// counts only if etcd has not committed meanwhile. The first field of each value is the name of the `subject`.
+absl::Status CheckBucketSizes(const std::string& path, const char* bucket, const char* subject) {
+  constexpr int kSliceItems = 1024, kFailuresMax = 200;
+  std::string checked_key, error;
+  for (int failures = 0; failures < kFailuresMax; ++failures) {
+    MappedFile file;  // The file may have grown or been replaced since the last failure.
+    if (const int code = file.Open(path); code != 0) return absl::UnavailableError(std::strerror(code));
+    for (bbolt::Reader reader, later; reader.Open(file.bytes(), &error); failures = 0) {
+      if (!reader.Has(bucket)) return absl::OkStatus();
+      absl::Status status;
+      std::string last_key;
+      int items = 0;
+      const auto check = [&](std::string_view key, std::string_view value) {
+        if (value.size() > kImportedItemBytesMax)
+          status = CheckImportedSize(subject, MessageFields(value).bytes[1], value.size());
+        if (++items == kSliceItems) last_key = key;
+        return status.ok() && items < kSliceItems;
+      };
+      if (!reader.ScanAfter(bucket, checked_key, &error, check) || !later.Open(file.bytes(), &error)) break;
+      error = "etcd changes it too quickly";
+      if (later.transaction() != reader.transaction()) break;
+      if (!status.ok() || items < kSliceItems) return status;
+      checked_key = std::move(last_key);
+    }
+  }
+  return absl::UnavailableError(error);
 }
 
 }  // namespace
@@ -158,7 +210,7 @@ absl::Status EtcdCopy::ReadAlarms(const EtcdBuckets& buckets) {
 absl::Status EtcdCopy::ReadMembers(const Options& options, const EtcdClusterSources& sources) {
   absl::StatusOr<EtcdCluster> cluster = RecoverEtcdCluster(sources, wal_);
   if (!cluster.ok()) return absl::DataLossError(absl::StrCat(cluster.status().message(), kRestartEtcd));
-  for (const auto& [key, expiry] : cluster->v2_keys) v2_keys_.push_back(key);
+  v2_keys_ = cluster->v2_store.ListKeys(absl::Now());
   if (cluster->members.empty())
     return absl::FailedPreconditionError(
         absl::StrCat("this member has received no data from etcd's leader", kRestartEtcd));
@@ -228,6 +280,19 @@ absl::StatusOr<std::vector<StoreFingerprint>> EtcdCopy::ComputeFingerprints(
   for (size_t i = 0; i < ranges.size(); ++i)
     results.push_back(fingerprinters[i].GetFingerprint(ranges[i].revision));
   return results;
+}
+
+absl::Status EtcdCopy::CheckItemSizes() const {
+  absl::Status status;
+  for (const EtcdEntry& entry : wal_.entries) {
+    const bool is_imported = entry.position.index > report_.applied_index && IsV3Request(entry);
+    if (is_imported && entry.data.size() > kImportedItemBytesMax) status.Update(CheckPutSizes(entry.data));
+  }
+  if (database_bytes() <= kImportedItemBytesMax) return status;
+  status.Update(CheckBucketSizes(database_path_, "key", "key"));
+  status.Update(CheckBucketSizes(database_path_, "authUsers", "user"));
+  status.Update(CheckBucketSizes(database_path_, "authRoles", "role"));
+  return status;
 }
 
 // Each sample descends to a random leaf, which stands for as many leaves as the product of the branches on its way.

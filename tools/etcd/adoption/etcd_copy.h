@@ -51,6 +51,9 @@ class EtcdCopy {
       const std::vector<StoreFingerprint>& ranges) const;
   // It reads a few thousand random pages, and tolerates a running etcd.
   [[nodiscard]] StoreEstimate EstimateStore() const;
+  // Fails with OUT_OF_RANGE if the import would refuse an item for its size. It reads all leaves, and tolerates a running
+  // etcd. Any other error means that the database could not be read to its end.
+  [[nodiscard]] absl::Status CheckItemSizes() const;
 
  private:
   absl::Status ReadDatabase(const MappedFile& file, EtcdClusterSources* sources);

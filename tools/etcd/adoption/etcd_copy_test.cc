@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
+#include "host/common/record_limit.h"
 #include "kernel/base/coding.h"
 #include "keyway/bbolt/writer.hpp"
 #include "keyway/replace_file.hpp"
@@ -265,6 +266,28 @@ TEST_F(EtcdFiles, TheAuthDigestCoversGrantsButNotPasswords) {
   EXPECT_EQ(compute(BytesField(2, "pepper") + grant, two + one), expected);
   EXPECT_NE(compute(grant + BytesField(3, "root"), one + two), expected);
   EXPECT_NE(compute(grant, one + BytesField(2, "/twp")), expected);
+}
+
+TEST_F(EtcdFiles, AnItemThatNoSnapshotCanCarryIsNamed) {
+  const auto check = [this] {
+    EXPECT_EQ(Open(), absl::OkStatus());
+    const absl::Status status = copy->CheckItemSizes();
+    EXPECT_TRUE(status.ok() || absl::IsOutOfRange(status)) << status;
+    return std::string(status.message().substr(0, status.message().find(" takes")));
+  };
+  for (uint64_t revision = 2; revision <= 5000; ++revision) AddKey(revision, "key", "v");
+  const std::string large(kImportedItemBytesMax, 'v');
+  AddKey(2050, "large", large.substr(20));
+  EXPECT_EQ(check(), "");
+  AddKey(2050, "large", large);
+  EXPECT_EQ(check(), "the key \"large\"");
+  AddKey(2050, "large", "");
+  buckets["authRoles"]["r"] = BytesField(1, "r") + BytesField(2, large);
+  EXPECT_EQ(check(), "the role \"r\"");
+  buckets.erase("authRoles");
+  const std::string put = BytesField(2, BytesField(1, "nested") + BytesField(2, large));
+  AddEntry({2, 6}, BytesField(6, BytesField(3, BytesField(4, BytesField(2, put)))));
+  EXPECT_EQ(check(), "the key \"nested\"");
 }
 
 TEST_F(EtcdFiles, TheRevisionAndTheEstimateComeFromAFewLeaves) {

@@ -73,7 +73,7 @@ absl::Status ReportExchange::StartEndpoint(PluginLoader* loader, uint64_t id,
   endpoint->services.kernel = &kNoKernel;
   endpoint->services.clock = clock_;
   endpoint->services.logger = logger_;
-  endpoint->services.SetLogLevel(KW_LOG_WARN);
+  endpoint->services.SetLogLevel(plugin_log_level_);
   endpoint->services.metrics = &endpoint->metrics;
   PluginSet& plugins = endpoint->plugins.emplace(&config_, loader, &endpoint->services);
   std::vector<ConfigError> errors;
@@ -114,8 +114,11 @@ Reports ReportExchange::Exchange(const Report& own) {
   const std::lock_guard lock(mutex_);
   for (const auto& [id, peer] : peers_) {
     if (clock_->MonoNs() < peer.expiry_ns) reports[id] = peer.report;
-    const nlohmann::json message = {
-        {"format", kReportFormat}, {"nonce", nonce_}, {"echo", peer.nonce}, {"report", own}};
+    const nlohmann::json message = {{"format", kReportFormat},
+                                    {"nonce", nonce_},
+                                    {"echo", peer.nonce},
+                                    {"report", own},
+                                    {"token", own.token}};
     const std::string text = '\0' + message.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
     const kw_frame frame = {.peer = id, .lane = KW_LANE_CONTROL, .head = ToSlice(text)};
     dialer_.plugins->transport().table.send(dialer_.plugins->transport().plugin, &frame, 1);
@@ -133,7 +136,8 @@ void ReportExchange::ReceiveFrame(std::string_view frame) {
   }
   try {
     const auto message = nlohmann::json::parse(frame.substr(1));
-    const auto report = message.at("report").get<Report>();
+    auto report = message.at("report").get<Report>();
+    report.token = message.value("token", "");
     const std::lock_guard lock(mutex_);
     const auto peer = peers_.find(report.member_id);
     if (message.at("format") != kReportFormat || report.cluster_id != cluster_id_ || peer == peers_.end())

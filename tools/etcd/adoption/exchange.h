@@ -2,8 +2,9 @@
 //
 // Exchanges reports over the member's own transport and auth plugins, so that the rules for peer certificates apply.
 //
-// A frame is a zero byte, which makes a running node ignore it, and JSON: format, nonce, echo, report. A report counts only
-// if it echoes the receiver's nonce, which is sent only to the members' URLs.
+// A frame is a zero byte, which makes a running node ignore it, and JSON: format, nonce, echo, report, token. A report
+// counts only if it echoes the receiver's nonce, which is sent only to the members' URLs. The transport's handshake reveals
+// the token to the same URLs.
 //
 // etcd ignores --initial-cluster-token after the bootstrap, so the members' tokens may differ. The listener is therefore a
 // separate instance of the transport that has no ID and never dials. Like a joining node, it accepts any token.
@@ -25,9 +26,9 @@ namespace keyway::etcd_flags {
 // Its functions belong to one thread. `mutex_` guards the state that the transport's thread writes.
 class ReportExchange {
  public:
-  // `clock` and `logger` must outlive this object. `nonce` is random.
-  ReportExchange(uint64_t nonce, Clock* clock, host::Logger* logger)
-      : nonce_(nonce), clock_(clock), logger_(logger) {}
+  // `clock` and `logger` must outlive this object. `nonce` is random. The plugins log from `plugin_log_level` on.
+  ReportExchange(uint64_t nonce, Clock* clock, host::Logger* logger, uint32_t plugin_log_level)
+      : nonce_(nonce), clock_(clock), logger_(logger), plugin_log_level_(plugin_log_level) {}
 
   absl::Status Start(const std::string& config_path, const Report& own);
   // Sets the members that are dialed and heard.
@@ -59,6 +60,7 @@ class ReportExchange {
   const uint64_t nonce_;
   Clock* const clock_;
   host::Logger* const logger_;
+  const uint32_t plugin_log_level_;
   uint64_t cluster_id_ = 0, member_id_ = 0;
   Config config_;
   std::vector<std::string> client_urls_;

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+#include <fcntl.h>
 #include <gtest/gtest.h>
+#include <unistd.h>
 
 #include <filesystem>
 #include <fstream>
@@ -38,7 +40,8 @@ class AdoptedDirectory : public testing::Test {
     ASSERT_TRUE(ReplaceFile(path / name, text));
   }
   absl::Status Start() {
-    return AdoptEtcdData(settings, {}, DataDir(path, path / "storage", "", ""), nullptr, {});
+    const auto prepare = [](const auto&...) { return Failure(); };
+    return AdoptEtcdData(settings, {}, DataDir(path, path / "storage", "", ""), prepare, {});
   }
 
   const std::filesystem::path path = testing::TempDir() + "/adoption-" + std::to_string(::getpid());
@@ -60,6 +63,45 @@ TEST_F(AdoptedDirectory, AStartWithoutTheOptionFinishesAfterACrashAtEachRename) 
     for (const auto& [from, to] : renames)
       EXPECT_TRUE(!std::filesystem::exists(path / from) && std::filesystem::exists(path / to)) << to;
   }
+}
+
+TEST_F(AdoptedDirectory, AStartAfterTheCommitLogsItAtEveryLevel) {
+  settings.given["log-level"] = {"error", "--log-level"};
+  const std::filesystem::path log = path / "log.txt";
+  const int saved = ::dup(STDERR_FILENO), file = ::creat(log.c_str(), 0600);
+  ::dup2(file, STDERR_FILENO);
+  const absl::Status status = Start();
+  ::dup2(saved, STDERR_FILENO);
+  for (const int descriptor : {saved, file}) ::close(descriptor);
+  ASSERT_EQ(status, absl::OkStatus());
+  EXPECT_EQ(nlohmann::json::parse(std::ifstream(log)).at("msg"), "adoption_committed");
+}
+
+TEST_F(AdoptedDirectory, TheLinkExistsBeforeTheWalMovesAndEachStartRestoresIt) {
+  const std::filesystem::path link = path / "member/snap/db";
+  Write("member/wal/removed-0", "This file stops the adoption before the WAL moves.");
+  ASSERT_NE(Start(), absl::OkStatus());
+  EXPECT_TRUE(std::filesystem::is_symlink(link));
+  std::filesystem::remove(path / "member/wal/removed-0");
+  ASSERT_EQ(Start(), absl::OkStatus());
+  EXPECT_TRUE(std::filesystem::is_regular_file(path / "member/snap/removed-0/db"));
+  std::filesystem::remove(link);
+  ASSERT_EQ(Start(), absl::OkStatus());
+  EXPECT_TRUE(std::filesystem::is_symlink(link));
+}
+
+TEST_F(AdoptedDirectory, TheAgreedTokenReplacesTheFlagOnlyAtTheFirstStart) {
+  const AdoptionFiles files(path, "", "");
+  AdoptionRecord record;
+  ASSERT_EQ(files.Load(&record), absl::OkStatus());
+  record.token = "agreed";
+  ASSERT_EQ(files.Save(record), absl::OkStatus());
+  ASSERT_EQ(Start(), absl::OkStatus());
+  Settings later = settings;
+  ASSERT_EQ(ApplyAdoptedMembers({}, &settings), absl::OkStatus());
+  ASSERT_EQ(ApplyAdoptedMembers({.is_initialized = true}, &later), absl::OkStatus());
+  EXPECT_EQ(settings.Value("initial-cluster-token"), "agreed");
+  EXPECT_FALSE(later.IsGiven("initial-cluster-token"));
 }
 
 TEST_F(AdoptedDirectory, ACommitIsVoidOnceTheSealWasRemoved) {
@@ -112,13 +154,30 @@ TEST(AdoptionQuota, AFullStoreIsRefusedAndANearlyFullOneCausesAWarning) {
   const auto check = [](uint64_t store_bytes, uint64_t quota_bytes) {
     std::vector<std::string> warnings;
     const absl::Status status =
-        CheckQuota({.store_bytes = store_bytes}, {.quota_bytes = quota_bytes}, &warnings);
+        CheckQuota({}, {.store_bytes = store_bytes}, 0, {.quota_bytes = quota_bytes}, &warnings);
     return status.ok() ? warnings.empty() ? "fits" : "warned" : "refused";
   };
   EXPECT_STREQ(check(700, 1000), "fits");
   EXPECT_STREQ(check(900, 1000), "warned");
   EXPECT_STREQ(check(990, 1000), "refused");
   EXPECT_STREQ(check(990, 0), "fits");
+}
+
+TEST(AdoptionQuota, TheHistoryThatEtcdHasHeldCausesAWarningWithAQuotaThatFits) {
+  const auto check = [](const char* engine, uint64_t database_bytes, uint64_t quota_bytes) {
+    const MemberSummary member = {.store_plugin = engine, .quota_bytes = quota_bytes};
+    const StoreEstimate store = {.records = 100, .bytes = 430'000, .padded_bytes = 822'000};
+    std::vector<std::string> warnings;
+    EXPECT_EQ(CheckQuota({.config_file = "etcd.yaml"}, EstimateImport(store, member),
+                         EstimateGrowth(store, database_bytes, member), member, &warnings),
+              absl::OkStatus());
+    return warnings.empty() ? "" : warnings[0].substr(warnings[0].find("Set "));
+  };
+  EXPECT_EQ(check("storage-lmdb", 54'000'000, 64'000'000),
+            "Set `quota-backend-bytes: 134976355` in etcd.yaml on every member");
+  EXPECT_EQ(check("storage-lmdb", 54'000'000, 134'976'355), "");
+  EXPECT_EQ(check("storage-lmdb", 30'000'000, 64'000'000), "");
+  EXPECT_EQ(check("storage-rocksdb", 54'000'000, 64'000'000), "");
 }
 
 TEST(AdoptionProbes, LivenessPassesReadinessFailsAndClientsGetNoResponse) {

@@ -23,6 +23,7 @@ void SetInitialCluster(const EtcdMembers& members, uint64_t own_id, Settings* se
   for (const auto& [name, id] : NameMembers(members, own_id, settings->Value("name")))
     list.push_back({name, members.at(id).peer_urls});
   settings->given["initial-cluster"] = {FormatMembers(list), "etcd's member list"};
+  settings->has_exact_members = true;
   for (const char* flag : {"discovery-srv", "discovery-endpoints", "discovery-token"})
     settings->given.erase(flag);
 }

@@ -41,6 +41,12 @@ bool IsRenamed(const std::string& directory, const std::string& data_dir, const 
          FindDisk(directory).first == FindDisk(data_dir).first;
 }
 
+// Like etcd, the launcher ignores flags and variables beside a configuration file, so advice must name the file's key.
+std::string DescribeSetting(const Settings& settings, const std::string& flag, const std::string& value) {
+  return settings.config_file.empty() ? absl::StrCat("--", flag, "=", value)
+                                      : absl::StrCat("`", flag, ": ", value, "` in ", settings.config_file);
+}
+
 }  // namespace
 
 std::string FormatMegabytes(uint64_t bytes) { return absl::StrCat((bytes + 999'999) / 1'000'000, " MB"); }
@@ -68,7 +74,9 @@ absl::Status CheckFlags(const Settings& settings, const EtcdCopy& copy, std::vec
     return absl::FailedPreconditionError(found +
                                          ", and Keyway has no v2 API. Move their clients to the v3 API. Then "
                                          "delete the keys, or accept their loss "
-                                         "with --v2-deprecation=write-only-drop-data on every member");
+                                         "with " +
+                                         DescribeSetting(settings, "v2-deprecation", "write-only-drop-data") +
+                                         " on every member");
   }
   warnings->push_back(found + ". They are dropped, as --v2-deprecation requests");
   return absl::OkStatus();
@@ -84,14 +92,31 @@ ImportedData EstimateImport(const StoreEstimate& store, const MemberSummary& mem
           .engine = member.store_plugin};
 }
 
-absl::Status CheckQuota(const ImportedData& data, const MemberSummary& member,
-                        std::vector<std::string>* warnings) {
+uint64_t EstimateGrowth(const StoreEstimate& store, uint64_t database_bytes, const MemberSummary& member) {
+  constexpr uint64_t kEtcdRecordOverheadBytes = 33;  // The key, and the element in its page.
+  const uint64_t used_bytes = store.bytes + (store.records * kEtcdRecordOverheadBytes);
+  // The compacted values may have had other sizes than the remaining ones, so this assumes LMDB's worst padding.
+  return (database_bytes - std::min(used_bytes, database_bytes)) * (IsEstimateClose(member) ? 2 : 1);
+}
+
+absl::Status CheckQuota(const Settings& settings, const ImportedData& data, uint64_t growth_bytes,
+                        const MemberSummary& member, std::vector<std::string>* warnings) {
   const uint64_t quota = member.quota_bytes, bytes = data.store_bytes + (data.store_bytes / kGrowthDivisor);
-  if (quota == 0 || bytes < quota / 10 * 8) return absl::OkStatus();
-  const std::string text =
-      absl::StrCat("the data takes ", FormatMegabytes(bytes), " in Keyway, and the quota is ",
-                   FormatMegabytes(quota), bytes < quota ? "" : ", so writes would fail",
-                   ". Set --quota-backend-bytes=", 2 * bytes, " on every member, or compact etcd");
+  const uint64_t peak_bytes = bytes + growth_bytes;
+  const bool is_tight = bytes >= quota / 10 * 8;
+  if (quota == 0 || (!is_tight && peak_bytes < quota)) return absl::OkStatus();
+  const std::string advice =
+      DescribeSetting(settings, "quota-backend-bytes", absl::StrCat(std::max(2 * bytes, peak_bytes / 4 * 5)));
+  if (!is_tight) {
+    warnings->push_back(
+        absl::StrCat("etcd's database has held more history than it does now. That history can take up to ",
+                     FormatMegabytes(peak_bytes), " in Keyway, and the quota is ", FormatMegabytes(quota),
+                     ", so writes may fail before a compaction. Set ", advice, " on every member"));
+    return absl::OkStatus();
+  }
+  const std::string text = absl::StrCat(
+      "the data takes ", FormatMegabytes(bytes), " in Keyway, and the quota is ", FormatMegabytes(quota),
+      bytes < quota ? "" : ", so writes would fail", ". Set ", advice, " on every member, or compact etcd");
   if (bytes >= quota) return absl::ResourceExhaustedError(text);
   warnings->push_back(text);
   return absl::OkStatus();

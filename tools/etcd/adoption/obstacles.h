@@ -28,9 +28,13 @@ ImportedData EstimateImport(const StoreEstimate& store, const MemberSummary& mem
 // Returns whether that estimate is close. Otherwise it is an upper bound, because the engine may compress the data.
 bool IsEstimateClose(const MemberSummary& member);
 
-// Checks that the store leaves room for writes, and adds a warning if it leaves little.
-absl::Status CheckQuota(const ImportedData& data, const MemberSummary& member,
-                        std::vector<std::string>* warnings);
+// Returns how much the store may grow between two compactions. etcd's file keeps the largest size that it has had, so its
+// unused space shows how much history the usual writes leave.
+uint64_t EstimateGrowth(const StoreEstimate& store, uint64_t database_bytes, const MemberSummary& member);
+
+// Checks that the store leaves room for writes. It adds a warning if that room is small, or less than `growth_bytes`.
+absl::Status CheckQuota(const Settings& settings, const ImportedData& data, uint64_t growth_bytes,
+                        const MemberSummary& member, std::vector<std::string>* warnings);
 
 // What a member has yet to do with the data.
 enum class SpaceUse { kImport, kInstallImport, kReceiveSnapshot };

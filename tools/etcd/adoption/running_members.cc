@@ -19,24 +19,54 @@
 namespace keyway::etcd_flags {
 namespace {
 
-// Returns why no connection to the URL can be opened, or an empty text.
-std::string TryConnection(const std::string& text) {
+constexpr timeval kProbeTimeout = {.tv_sec = 5};
+
+struct PeerProbe {
+  std::string error;  // It is empty if a process has responded.
+  bool is_hung =
+      false;  // The port accepts connections, which the operating system also does for a frozen process.
+};
+
+// A port with TLS closes the connection, and so does a member that already runs Keyway. Either shows a live process.
+bool HasResponse(int socket) {
+  constexpr std::string_view kRequest = "GET /version HTTP/1.0\r\n\r\n";
+  (void)::send(socket, kRequest.data(), kRequest.size(), MSG_NOSIGNAL);
+  char byte = 0;
+  return ::recv(socket, &byte, 1, 0) >= 0 || errno != EAGAIN;
+}
+
+PeerProbe ProbePeerUrl(const std::string& text) {
   Url url;
-  std::string error;
-  if (!ParseUrl(text, &url, &error)) return error;
+  PeerProbe probe;
+  if (!ParseUrl(text, &url, &probe.error)) return probe;
   std::vector<Address> addresses(1);
-  if (!NumericAddress(url, addresses.data())) addresses = ResolveHost(url.host, url.port, &error);
+  if (!NumericAddress(url, addresses.data())) addresses = ResolveHost(url.host, url.port, &probe.error);
   for (const Address& address : addresses) {
-    constexpr timeval kTimeout = {.tv_sec = 5};
     const int socket = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    ::setsockopt(socket, SOL_SOCKET, SO_SNDTIMEO, &kTimeout, sizeof kTimeout);
+    for (const int option : {SO_SNDTIMEO, SO_RCVTIMEO})
+      ::setsockopt(socket, SOL_SOCKET, option, &kProbeTimeout, sizeof kProbeTimeout);
     const bool is_open =
         ::connect(socket, reinterpret_cast<const sockaddr*>(&address.storage), address.size) == 0;
-    error = std::strerror(errno == EINPROGRESS ? ETIMEDOUT : errno);
+    if (!probe.is_hung) probe.error = std::strerror(errno == EINPROGRESS ? ETIMEDOUT : errno);
+    const bool has_responded = is_open && HasResponse(socket);
     ::close(socket);
-    if (is_open) return "";
+    if (has_responded) return {};
+    if (is_open)
+      probe = {absl::StrCat("it accepts connections, but sent no response in ", kProbeTimeout.tv_sec, " s"),
+               true};
   }
-  return text + ": " + error;
+  return {text + ": " + probe.error, probe.is_hung};
+}
+
+// Returns the best result of the member's URLs.
+PeerProbe ProbeMember(const EtcdMember& member) {
+  PeerProbe best = {"it has no peer URL"};
+  for (const std::string& url : member.peer_urls) {
+    PeerProbe probe = ProbePeerUrl(url);
+    if (probe.error.empty()) return probe;
+    if (!best.is_hung) best = std::move(probe);
+  }
+  return best;
 }
 
 // The operator's ETCDCTL_ variables apply. Otherwise the member's own certificate serves as the client's, as with kubeadm.
@@ -99,7 +129,8 @@ void CompareHashes(const Settings& settings, const EtcdMembers& voters, int64_t 
     } else {
       results->unchecked.push_back(
           absl::StrCat("the keys of ", voters.at(id).name, " (", found.error,
-                       "). If etcd needs a login or a certificate, set etcdctl's variables, "
+                       "). Check that this machine can reach its client URL. If etcd needs a login or a "
+                       "certificate, set etcdctl's variables, "
                        "such as ETCDCTL_USER. The adoption compares the keys in any case"));
     }
   }
@@ -122,19 +153,15 @@ void CheckRunningMembers(const Settings& settings, const Report& own, CheckResul
   EtcdMembers voters;
   for (const auto& [id, member] : own.members) {
     if (member.is_learner) continue;
-    std::string error;
-    const auto is_reachable = [&error](const std::string& url) {
-      return (error = TryConnection(url)).empty();
-    };
-    if (id == own.member_id || std::ranges::any_of(member.peer_urls, is_reachable)) {
+    const PeerProbe probe = ProbeMember(member);
+    // The member's own etcd may have been stopped already.
+    if (probe.error.empty() || (id == own.member_id && !probe.is_hung)) {
       voters[id] = member;
     } else {
-      results->obstacles.push_back(
-          absl::StrCat("the voter ", member.name.empty() ? "that has never started" : member.name,
-                       " is unreachable (", error,
-                       "), and an adoption needs every voter. Start it, or run `etcdctl member "
-                       "remove ",
-                       absl::Hex(id), "`"));
+      results->obstacles.push_back(absl::StrCat(
+          "the voter ", member.name.empty() ? "that has never started" : member.name, " is unreachable (",
+          probe.error, "), and an adoption needs every voter. ", probe.is_hung ? "Restart" : "Start",
+          " it, or run `etcdctl member remove ", absl::Hex(id), "`"));
     }
   }
   if (voters.size() > 1) CompareHashes(settings, voters, own.revision, results);

@@ -20,7 +20,7 @@ struct CheckResults {
   std::vector<std::string> obstacles, warnings, unchecked;
 };
 
-// Checks that every other voter is reachable at its peer URL, and that the voters have the same keys at `own.revision`.
+// Checks that every other voter responds at its peer URL, and that the voters have the same keys at `own.revision`.
 void CheckRunningMembers(const Settings& settings, const Report& own, CheckResults* results);
 
 }  // namespace keyway::etcd_flags
