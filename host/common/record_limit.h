@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The largest item that an import or a restore accepts. No request can make Keyway store a larger one, but etcd can.
+// The largest item that Keyway accepts from etcd. No request can make Keyway store a larger one, but etcd can.
 #pragma once
 
 #include <cstddef>

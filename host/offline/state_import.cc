@@ -130,6 +130,8 @@ bool StateImport::Take(std::string_view item, std::string* error) {
 }
 
 bool StateImport::CheckSize(std::string_view subject, std::string_view name, size_t bytes) {
+  // An earlier release may have imported such an item, and its backups must still restore. Only they name a cluster version.
+  if (!replay_.has_value() && cluster_version_ > kClusterVersionOldest) return true;
   const absl::Status status = CheckImportedSize(subject, name, bytes);
   if (!status.ok()) size_error_ = std::string(status.message());
   return status.ok();

@@ -164,6 +164,8 @@ TEST_F(StateImportTest, AnItemThatASnapshotCannotCarryIsRefusedByName) {
   constexpr size_t kOtherFieldsBytes = 14;
   EXPECT_TRUE(import(make_record("\n", 3, large.size() - kOtherFieldsBytes + 1)).starts_with("the key \"\\n\" takes"));
   EXPECT_TRUE(import(Item('r', {}, "wide") + Item(1, {0}, large) + '\0').starts_with("the role \"wide\" takes"));
+  const std::string keyway_head = Head("b", 9, 0) + static_cast<char>(kClusterVersionOldest + 1);
+  EXPECT_EQ(Import(New("a").get(), {keyway_head, make_record("a", 3, large.size()), "e"}), "");
 
   // The largest record follows a chunk that is almost full.
   const std::unique_ptr<TestMember> member = New("a");

@@ -479,9 +479,8 @@ std::string CheckRecordSizes(const BackupState& state) {
   (void)state.ReadRecords(0, files_end, [&status](const BackupRecord& record) {
     status.Update(CheckImportedSize("key", record.key, record.value.size()));
   });
-  if (status.ok() || state.compact_revision() <= files_end) return MessageOf(status);
-  std::fprintf(stderr, "Warning: the real restore fails unless a later compaction has removed this value: %s.\n",
-               MessageOf(status).c_str());
+  if (status.ok() || state.cluster_version() == kClusterVersionOldest) return MessageOf(status);
+  std::fprintf(stderr, "Warning: the backup restores, but %s.\n", MessageOf(status).c_str());
   return "";
 }
 
