@@ -23,6 +23,8 @@ namespace {
 
 // Members need a few election timeouts to notice that a silent site is gone.
 constexpr std::chrono::seconds kOutageNoticeLimit{4};
+// After a longer question or stall, the command looks for the primary site again, which can take a timeout.
+constexpr std::chrono::seconds kOutageEvidenceAgeMax{5};
 
 struct FailoverFlags {
   bool is_confirmed = false, is_forced = false;
@@ -47,6 +49,7 @@ class SiteFailover {
     if (survey_.HasQuorumAlone(site_))
       return survey_.epoch() == 0 ? RefusePrimary() : Finish(/*is_new=*/false);
     if (code = CheckPrimaryIsGone(); code != kOk) return code;
+    outage_seen_ = std::chrono::steady_clock::now();
     // A member that is installing a complete snapshot will have the most data.
     WaitUntil(context_.command_timeout, [this] { return SelectOwn(&IsBusy).empty(); });
     if (code = CheckMembers(); code != kOk) return code;
@@ -190,8 +193,15 @@ class SiteFailover {
 
   int Promote() {
     const SurveyedMember planned = FindCandidate();
+    const uint64_t planned_epoch = survey_.epoch();
     WaitUntil({}, [] { return true; });  // The question may have been open for a long time.
     if (survey_.HasQuorumAlone(site_)) return Finish(/*is_new=*/false);
+    if (survey_.epoch() != planned_epoch)
+      return Refuse("another failover has happened meanwhile. Check `keywayctl site status`");
+    if (std::chrono::steady_clock::now() >= outage_seen_ + kOutageEvidenceAgeMax) {
+      survey_.RepeatUntil({}, [](const SurveyedMember&) { return true; }, [] { return true; });
+      if (const int code = CheckPrimaryIsGone(); code != kOk) return code;
+    }
     if (const int code = CheckMembers(); code != kOk) return code;
     const SurveyedMember candidate = FindCandidate();
     if (candidate.IsBehind(planned)) {
@@ -201,9 +211,22 @@ class SiteFailover {
     }
     keywaypb::FailoverResponse response;
     std::string error;
-    const int code =
-        survey_.Ask(candidate.endpoint, keywaypb::FailoverRequest::PROMOTE, 0, &response, &error);
+    // The member itself refuses while it reaches the primary site. It cannot tell a later outage from the confirmed one.
+    bool is_sent = false;
+    const auto is_same_outage = [&] {
+      keywaypb::FailoverResponse now;
+      std::string ignored;
+      is_sent =
+          survey_.Ask(candidate.endpoint, keywaypb::FailoverRequest::STATUS, 0, &now, &ignored) == kOk &&
+          now.epoch() == candidate.status.epoch() && now.header().revision() >= planned.revision();
+      return is_sent;
+    };
+    const int code = survey_.Ask(candidate.endpoint, keywaypb::FailoverRequest::PROMOTE, 0, &response, &error,
+                                 is_same_outage);
     if (code == kOk) return Finish(/*is_new=*/true);
+    WaitUntil({}, [] { return true; });
+    // Another run may have finished first, or only the response was lost.
+    if (survey_.HasQuorumAlone(site_)) return Finish(/*is_new=*/is_sent);
     return Fail(code, "the failover did not complete on " + candidate.name + ": " + error +
                           ". It is safe to run the command again");
   }
@@ -243,6 +266,7 @@ class SiteFailover {
   const FailoverFlags flags_;
   const std::string site_;
   MemberSurvey survey_;
+  Deadline outage_seen_;
 };
 
 }  // namespace

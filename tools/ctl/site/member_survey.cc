@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "cli/password.h"
+#include "client/guarded_call.h"
 #include "keyway/text_file.hpp"
 #include "output/output.h"
 
@@ -29,7 +30,7 @@ bool SurveyedMember::IsBehind(const SurveyedMember& other) const {
 }
 
 MemberSurvey::Reply MemberSurvey::Call(const std::string& endpoint, keywaypb::FailoverRequest request,
-                                       bool uses_fallback) const {
+                                       bool uses_fallback, const std::function<bool()>& may_send) const {
   const Credentials& credentials = uses_fallback ? fallback_ : credentials_;
   request.set_name(credentials.user);
   request.set_password(credentials.password);
@@ -38,11 +39,16 @@ MemberSurvey::Reply MemberSurvey::Call(const std::string& endpoint, keywaypb::Fa
   Client client(context, {endpoint});
   Reply reply;
   reply.uses_fallback = uses_fallback;
-  reply.code = client.Call(kFailoverCall, request, &reply.status);
+  const auto send = [&] {
+    return may_send ? CallGuarded(&client, kFailoverCall, request, &reply.status, context.command_timeout,
+                                  may_send)
+                    : client.Call(kFailoverCall, request, &reply.status);
+  };
+  reply.code = send();
   // A password from a file may have a byte order mark, as in Client::LogIn().
   if (client.status().detail() == KW_DETAIL_AUTH_FAILED &&
       NormalizeText(request.mutable_password()).empty() && request.password() != credentials.password) {
-    reply.code = client.Call(kFailoverCall, request, &reply.status);
+    reply.code = send();
   }
   const RpcStatus& status = client.status();
   reply.is_running =
@@ -57,19 +63,22 @@ MemberSurvey::Reply MemberSurvey::Call(const std::string& endpoint, keywaypb::Fa
 
 // The credentials that worked last time come first, because members throttle failed logins.
 MemberSurvey::Reply MemberSurvey::CallWithAnyUser(const std::string& endpoint,
-                                                  const keywaypb::FailoverRequest& request) const {
+                                                  const keywaypb::FailoverRequest& request,
+                                                  const std::function<bool()>& may_send) const {
   const auto last = replies_.find(endpoint);
   const bool uses_fallback = last != replies_.end() && last->second.uses_fallback;
-  const Reply reply = Call(endpoint, request, uses_fallback);
-  return reply.is_denied && !fallback_.user.empty() ? Call(endpoint, request, !uses_fallback) : reply;
+  const Reply reply = Call(endpoint, request, uses_fallback, may_send);
+  return reply.is_denied && !fallback_.user.empty() ? Call(endpoint, request, !uses_fallback, may_send)
+                                                    : reply;
 }
 
 int MemberSurvey::Ask(const std::string& endpoint, keywaypb::FailoverRequest::Action action, int64_t revision,
-                      keywaypb::FailoverResponse* response, std::string* error) const {
+                      keywaypb::FailoverResponse* response, std::string* error,
+                      const std::function<bool()>& may_send) const {
   keywaypb::FailoverRequest request;
   request.set_action(action);
   request.set_revision(revision);
-  Reply reply = CallWithAnyUser(endpoint, request);
+  Reply reply = CallWithAnyUser(endpoint, request, may_send);
   *response = std::move(reply.status);
   *error = std::move(reply.error);
   return reply.code;

@@ -50,9 +50,10 @@ class MemberSurvey {
   bool RepeatUntil(std::chrono::nanoseconds limit,
                    const std::function<bool(const SurveyedMember&)>& is_wanted,
                    const std::function<bool()>& is_done);
-  // Returns an exit code, and sets `error` unless that is kOk.
+  // Returns an exit code, and sets `error` unless that is kOk. With `may_send`, the request is a guarded call.
   int Ask(const std::string& endpoint, keywaypb::FailoverRequest::Action action, int64_t revision,
-          keywaypb::FailoverResponse* response, std::string* error) const;
+          keywaypb::FailoverResponse* response, std::string* error,
+          const std::function<bool()>& may_send = {}) const;
 
   // Returns the members that have started, according to the most advanced member that has answered.
   [[nodiscard]] const SurveyedMembers& members() const { return members_; }
@@ -80,10 +81,10 @@ class MemberSurvey {
     keywaypb::FailoverResponse status;
   };
 
-  [[nodiscard]] Reply Call(const std::string& endpoint, keywaypb::FailoverRequest request,
-                           bool uses_fallback) const;
-  [[nodiscard]] Reply CallWithAnyUser(const std::string& endpoint,
-                                      const keywaypb::FailoverRequest& request) const;
+  [[nodiscard]] Reply Call(const std::string& endpoint, keywaypb::FailoverRequest request, bool uses_fallback,
+                           const std::function<bool()>& may_send) const;
+  [[nodiscard]] Reply CallWithAnyUser(const std::string& endpoint, const keywaypb::FailoverRequest& request,
+                                      const std::function<bool()>& may_send = {}) const;
   void AddMember(const keywaypb::FailoverMember& listed, bool is_removed);
   [[nodiscard]] std::vector<std::string> ListUnaskedUrls() const;
   void AskEndpoints(const std::vector<std::string>& endpoints);

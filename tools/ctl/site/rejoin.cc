@@ -72,13 +72,7 @@ class SiteRejoin {
     if (!flags_.is_confirmed && !AskForYes("rejoin")) return Refuse("to confirm, type yes or add --yes");
     if (code = CheckPlanStillHolds(fenced); code != kOk) return code;
     for (const SurveyedMember& member : fenced) {
-      keywaypb::FailoverResponse response;
-      std::string error;
-      code = survey_.Ask(member.endpoint, keywaypb::FailoverRequest::REJOIN, member.revision(), &response,
-                         &error);
-      // A member restarts at once, which may cut off its response.
-      if (code == kError)
-        return Fail(code, member.name + " did not rejoin: " + error + ". Run the command again");
+      if (code = Rejoin(member); code != kOk) return code;
     }
     WaitFor([&](const SurveyedMember& one) {
       return IsFollowing(one) || (one.is_removed && !IsFenced(one)) ||
@@ -169,6 +163,34 @@ class SiteRejoin {
         return Refuse(member.name + " no longer answers. Start it, and run the command again");
     }
     return CheckCluster();
+  }
+
+  // The member itself checks that it is fenced, and that it has only the saved writes. It cannot check the promoted site.
+  [[nodiscard]] int Rejoin(const SurveyedMember& member) const {
+    keywaypb::FailoverResponse response;
+    std::string error;
+    bool is_sent = false, has_leader = true;
+    const int code =
+        survey_.Ask(member.endpoint, keywaypb::FailoverRequest::REJOIN, member.revision(), &response, &error,
+                    [&] { return is_sent = has_leader = IsPromotedSiteLed(); });
+    // A member restarts at once, which may cut off its response.
+    if (code == kOk || (code != kError && is_sent)) return kOk;
+    if (!has_leader) error = "the promoted site has no reachable leader";
+    std::string ignored;
+    // Another run may have been faster.
+    if (survey_.Ask(member.endpoint, keywaypb::FailoverRequest::STATUS, 0, &response, &ignored) == kOk &&
+        !response.is_fenced()) {
+      return kOk;
+    }
+    return Fail(code, member.name + " did not rejoin: " + error + ". Run the command again");
+  }
+
+  [[nodiscard]] bool IsPromotedSiteLed() const {
+    keywaypb::FailoverResponse now;
+    std::string ignored;
+    return survey_.Ask(survey_.FindLeader()->endpoint, keywaypb::FailoverRequest::STATUS, 0, &now,
+                       &ignored) == kOk &&
+           !now.is_fenced() && now.leader() != 0 && now.epoch() == survey_.epoch();
   }
 
   // By Raft's election restriction, the most advanced log of a cluster's epoch has the committed writes of all others.

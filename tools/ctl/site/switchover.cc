@@ -4,17 +4,21 @@
 //
 // Each step is an ordinary membership change, so the cluster is valid after each one and no write can be lost. The
 // command keeps no state. It derives the remaining steps from the membership, so it can be run again or reversed.
+// It has no lock. Instead, each step is a guarded call that checks that no other command has moved a vote the other way.
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <cstdio>
+#include <functional>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <thread>
 #include <utility>
 #include <vector>
 
+#include "client/guarded_call.h"
 #include "keyway/abi.h"
 #include "output/show.h"
 #include "site/site_commands.h"
@@ -51,6 +55,10 @@ class Switchover {
     if (steps.empty())
       return PrintResult(steps, "Site " + site_ + " is already primary. Nothing was changed.");
     WarnOfWeakResult();
+    for (const keywaypb::MemberReport& member : cluster_.members()) {
+      if (!member.member().islearner()) voters_.insert(member.member().id());
+      if (WillVote(member)) final_voters_.insert(member.member().id());
+    }
     for (const Step& step : steps) {
       if (const int code = flags_.is_dry_run ? static_cast<int>(kOk) : ApplyStep(step); code != kOk)
         return code;
@@ -61,11 +69,7 @@ class Switchover {
     }
     if (flags_.is_dry_run) return PrintResult(steps, "Site " + site_ + " is ready. Nothing was changed.");
     if (const int code = ReadCluster(); code != kOk) return code;
-    if (!PlanSteps().empty()) {
-      return Fail(kError,
-                  "the membership was changed by someone else during the switchover. Check `keywayctl site "
-                  "status`, and run this command again");
-    }
+    if (!PlanSteps().empty()) return ReportOtherChange();
     if (!context_.flags.is_json()) PrintLine(kReinstallAdvice);
     return PrintResult(steps, "Site " + site_ + " is now primary.");
   }
@@ -76,6 +80,12 @@ class Switchover {
     std::string name;
     bool promotes = false;
   };
+
+  static int ReportOtherChange() {
+    return Fail(kError,
+                "the membership was changed by someone else during the switchover, so this command has "
+                "stopped. Check `keywayctl site status`, and run this command again");
+  }
 
   // The linearizable read proves that there is a quorum, and brings the answering member's list up to date.
   int ReadCluster() {
@@ -227,38 +237,65 @@ class Switchover {
     std::fputs(EscapeControls(text).c_str(), stderr);
   }
 
-  // Returns whether the member votes. A failed promotion may have been applied nevertheless.
-  bool IsVoterNow(uint64_t id) {
+  std::optional<std::set<uint64_t>> ReadVoters() {
     etcdserverpb::MemberListRequest request;
     request.set_linearizable(true);
     etcdserverpb::MemberListResponse list;
-    return client_.Call(kMemberList, request, &list) == kOk &&
-           std::ranges::any_of(list.members(),
-                               [id](const auto& one) { return one.id() == id && !one.islearner(); });
+    if (client_.Call(kMemberList, request, &list) != kOk) return std::nullopt;
+    std::set<uint64_t> voters;
+    for (const etcdserverpb::Member& member : list.members()) {
+      if (!member.islearner()) voters.insert(member.id());
+    }
+    return voters;
   }
 
-  int SendStep(const Step& step) {
+  // Returns whether every member has the role in which this command has left it, or its final one. Otherwise the rest
+  // of the plan could leave too few voters. Another run for the same site may be ahead.
+  [[nodiscard]] bool IsOnPlan(const std::set<uint64_t>& voters) const {
+    const auto is_expected = [this](uint64_t id) {
+      return voters_.contains(id) || final_voters_.contains(id);
+    };
+    const auto is_lost = [&](uint64_t id) { return final_voters_.contains(id) && !voters.contains(id); };
+    return std::ranges::all_of(voters, is_expected) && std::ranges::none_of(voters_, is_lost);
+  }
+
+  int SendStep(const Step& step, const std::function<bool()>& may_send) {
     if (step.promotes) {
       etcdserverpb::MemberPromoteRequest request;
       request.set_id(step.id);
       etcdserverpb::MemberPromoteResponse response;
-      return client_.Call(kMemberPromote, request, &response);
+      return CallGuarded(&client_, kMemberPromote, request, &response, context_.command_timeout, may_send);
     }
     keywaypb::DemoteMemberRequest request;
     request.set_id(step.id);
     keywaypb::DemoteMemberResponse response;
-    return client_.Call(kDemoteMember, request, &response);
+    return CallGuarded(&client_, kDemoteMember, request, &response, context_.command_timeout, may_send);
+  }
+
+  int ApplyStep(const Step& step) {
+    if (const int code = RetryStep(step); code != kOk) return code;
+    if (step.promotes) voters_.insert(step.id);
+    if (!step.promotes) voters_.erase(step.id);
+    return kOk;
   }
 
   // A leader refuses a change while it has not heard from enough members, as it may right after an election.
-  int ApplyStep(const Step& step) {
+  int RetryStep(const Step& step) {
     const Deadline deadline = std::chrono::steady_clock::now() + flags_.timeout;
     for (;; std::this_thread::sleep_for(kSwitchoverRetryPause)) {
-      const int code = SendStep(step);
+      std::string error;
+      const int code = SendStep(step, [&] {
+        const std::optional<std::set<uint64_t>> voters = ReadVoters();
+        if (!voters) error = client_.error();
+        return voters && IsOnPlan(*voters);
+      });
       if (code == kOk) return kOk;
-      const std::string error = client_.error();
+      if (error.empty()) error = client_.error();
       const bool gives_up = IsRefusedPermanently() || std::chrono::steady_clock::now() >= deadline;
-      if (step.promotes && IsVoterNow(step.id)) return kOk;
+      const std::optional<std::set<uint64_t>> voters = ReadVoters();
+      if (voters && !IsOnPlan(*voters)) return ReportOtherChange();
+      // A failed promotion may have been applied nevertheless.
+      if (voters && step.promotes && voters->contains(step.id)) return kOk;
       if (!gives_up) continue;
       return Fail(
           code, std::string("cannot ") + (step.promotes ? "promote " : "demote ") + step.name + ": " + error +
@@ -287,6 +324,8 @@ class Switchover {
   Client client_;
   keywaypb::InspectClusterResponse cluster_;
   std::set<uint64_t> read_replicas_;
+  std::set<uint64_t> voters_;  // As the steps so far have left them.
+  std::set<uint64_t> final_voters_;
 };
 
 }  // namespace
