@@ -21,7 +21,7 @@ add_library(keyway_ctl STATIC
   migrate/history.cc migrate/initial_copy.cc migrate/lease_lock.cc migrate/leases.cc migrate/metrics.cc
   migrate/migrate.cc migrate/migrate_source.cc migrate/replicator.cc migrate/session.cc
   migrate/state.cc migrate/status.cc migrate/subcommands.cc migrate/takeover.cc migrate/trial.cc migrate/users.cc
-  migrate/verify.cc
+  migrate/cutover_lock.cc migrate/lost_writes.cc migrate/verify.cc
   offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/member_files.cc
   offline/recover.cc offline/restore.cc offline/restore_report.cc offline/rewrite.cc offline/store.cc
   offline/restore_place.cc offline/store_size.cc

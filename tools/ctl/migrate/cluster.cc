@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <ctime>
+#include <thread>
 
 #include "client/http_get.h"
 #include "etcd/keyway.pb.h"
@@ -109,6 +110,31 @@ Client& Cluster::UpdateClient() {
   return *client_;
 }
 
+// A rollback or the lock's next holder must not be overtaken by this change. So the call ignores signals, and after a
+// lost connection it returns only when the server can no longer accept the request.
+absl::Status Cluster::SendChange(
+    const std::function<int(std::chrono::nanoseconds, const std::function<bool()>&)>& call_guarded) {
+  Client& client = UpdateClient();
+  const auto timeout = std::min<std::chrono::nanoseconds>(kChangeDelayMax, client.context().command_timeout);
+  absl::Status refusal;
+  Clock::time_point last_arrival;
+  client.WakeAt(-1);
+  const int code = call_guarded(timeout, [&] {
+    const Clock::time_point start = Clock::now();
+    refusal = guard_.confirm();
+    if (refusal.ok()) last_arrival = start + timeout + kServerTimeoutSlack;
+    return refusal.ok();
+  });
+  client.WakeAt(wake_);
+  KW_MIGRATE_TRY(refusal);
+  const RpcStatus& status = client.status();
+  if (code != kOk && ClassifyFailure(status) == FailureKind::kUnknownOutcome &&
+      status.detail() == KW_DETAIL_NONE) {
+    std::this_thread::sleep_until(last_arrival);
+  }
+  return Explain(code);
+}
+
 absl::StatusOr<Cluster::Roles> Cluster::NameMemberRoles(bool skips_connected_member) {
   etcdserverpb::MemberListResponse list;
   KW_MIGRATE_TRY(Call(kMemberList, {}, &list));
@@ -166,7 +192,8 @@ absl::Status Cluster::ForgetOtherCluster() {
   KW_MIGRATE_LET(roles, ListRoles());
   KW_MIGRATE_TRY(ReplaceMemberRoles(roles, {}));
   return RemoveNotes({NoteKind::kVerified, NoteKind::kPrimarySeen, NoteKind::kPeakRate, NoteKind::kDiverged,
-                      NoteKind::kTakeover, NoteKind::kWayBackExpected, NoteKind::kSecondTrialExpected});
+                      NoteKind::kTakeover, NoteKind::kWayBackExpected, NoteKind::kSecondTrialExpected,
+                      NoteKind::kFencedUsers});
 }
 
 absl::Status Cluster::Explain(int code) const {
@@ -303,11 +330,6 @@ absl::Status Cluster::SetFence(bool is_fenced) {
   return absl::FailedPreconditionError(name_ + " did not store the change of its CORRUPT alarm");
 }
 
-absl::Status Cluster::Close() {
-  KW_MIGRATE_TRY(SetRole(migration::kCopyRole, true));
-  return SetFence(true);
-}
-
 absl::StatusOr<LeaseIds> Cluster::ListLeases() {
   etcdserverpb::LeaseLeasesResponse response;
   KW_MIGRATE_TRY(Call(kLeaseLeases, {}, &response));
@@ -372,7 +394,7 @@ absl::StatusOr<std::optional<Note>> Cluster::ReadNote(NoteKind kind) {
       Note note = {id & kNoteValueMask, lease.grantedttl() - kNoteTtlBaseS};
       if (kind == NoteKind::kReleased) {  // A backup carries the note into other clusters.
         if (note.value != static_cast<int64_t>(lease.header().cluster_id() & kNoteValueMask)) continue;
-      } else if (kind != NoteKind::kPeakRate) {
+      } else if (kind != NoteKind::kPeakRate && kind != NoteKind::kFencedUsers) {
         note.value = ExpandRevision(note.value, lease.header().revision());
       }
       if (note.extra >= 0 && (!newest || note.extra > newest->extra)) newest = note;

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <chrono>
+#include <functional>
 #include <initializer_list>
 #include <mutex>
 #include <optional>
@@ -21,6 +22,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "client/client.h"
+#include "client/guarded_call.h"
 #include "migrate/state.h"
 
 #define KW_MIGRATE_TRY(expression)                                    \
@@ -51,6 +53,15 @@ struct ServerInfo {
   [[nodiscard]] bool AcceptsPasswordHashes() const;
 };
 
+// A server accepts a guarded change only within this time after the guard has confirmed it.
+inline constexpr std::chrono::seconds kChangeDelayMax{3};
+
+// Decides whether a change may be sent.
+struct ChangeGuard {
+  std::function<absl::Status()> confirm;
+  bool limits_delay = false;  // The change is a guarded call, which takes one more round trip.
+};
+
 // An object has one connection, and belongs to one thread. Each change is idempotent.
 class Cluster {
  public:
@@ -76,8 +87,21 @@ class Cluster {
   // Use these two instead of the client's, because a discovery replaces the client.
   absl::Status Connect() { return Explain(UpdateClient().Connect()); }
   void WakeAt(int descriptor) { client_->WakeAt(wake_ = descriptor); }
+  // The guard covers every later change through Call(), and no clone. An empty guard allows all changes.
+  void GuardChanges(ChangeGuard guard) { guard_ = std::move(guard); }
+  // Connects, which can take long, and then asks the guard. Call it before changes through client().
+  absl::Status PrepareChange() {
+    KW_MIGRATE_TRY(Connect());
+    return guard_.confirm ? guard_.confirm() : absl::OkStatus();
+  }
   template <typename Request, typename Response>
   absl::Status Call(const Method<Request, Response>& method, const Request& request, Response* response) {
+    if (!method.is_read && guard_.limits_delay) {
+      return SendChange([&](std::chrono::nanoseconds timeout, const std::function<bool()>& may_send) {
+        return CallGuarded(&*client_, method, request, response, timeout, may_send);
+      });
+    }
+    if (!method.is_read && guard_.confirm) KW_MIGRATE_TRY(PrepareChange());
     return Explain(UpdateClient().Call(method, request, response));
   }
   // Converts the exit code of a call through client().
@@ -96,8 +120,6 @@ class Cluster {
   absl::StatusOr<bool> IsFenced();
   absl::Status SetRole(std::string_view role, bool exists);
   absl::Status SetFence(bool is_fenced);
-  // Marks the cluster as a copy, and fences it. A fence alone would look like a cutover that may be undone.
-  absl::Status Close();
 
   // Returns the clients' leases, without the migration's own.
   absl::StatusOr<LeaseIds> ListLeases();
@@ -126,6 +148,8 @@ class Cluster {
   Cluster(const Context& context, std::string name, std::shared_ptr<Endpoints> endpoints)
       : client_(context), name_(std::move(name)), endpoints_(std::move(endpoints)) {}
   Client& UpdateClient();
+  absl::Status SendChange(
+      const std::function<int(std::chrono::nanoseconds, const std::function<bool()>&)>& call_guarded);
   absl::StatusOr<Roles> ListRoles();
   absl::StatusOr<Roles> NameMemberRoles(bool skips_connected_member);
   absl::Status ReplaceMemberRoles(const Roles& current, const Roles& wanted);
@@ -134,6 +158,7 @@ class Cluster {
   const std::string name_;
   const std::shared_ptr<Endpoints> endpoints_;
   int wake_ = -1;
+  ChangeGuard guard_;
 };
 
 using Clusters = BySide<Cluster>;

@@ -2,6 +2,7 @@
 //
 // `migrate cutover`, `migrate unfence` and `migrate --finish`: the steps of cutover_plan.h, on real clusters.
 #include <csignal>
+#include <thread>
 
 #include "client/session.h"
 #include "keyway/migration.h"
@@ -17,14 +18,20 @@ namespace {
 
 constexpr std::chrono::seconds kPatience{
     30};  // For a cluster that is unreachable, or a copy that does not advance.
+constexpr std::chrono::seconds kRollbackPatience{60};
+constexpr int kRollbackRefusalsMax = 3;
+constexpr std::chrono::milliseconds kRetryPause{250};
 constexpr std::chrono::milliseconds kShortRound{300};
 constexpr int kRoundsMax = 10;
 constexpr char kSkippedPasswordsText[] = "Passwords were neither copied nor compared.";
 
 class Cutover final : public CutoverActions {
  public:
-  Cutover(Clusters* clusters, const CutoverFacts& facts, const MigrationFlags& flags, size_t step_count)
-      : facts_(facts),
+  Cutover(Clusters* clusters, CutoverLock* lock, const CutoverFacts& facts, const MigrationFlags& flags,
+          size_t step_count)
+      : clusters_(clusters),
+        lock_(lock),
+        facts_(facts),
         flags_(flags),
         step_count_(step_count),
         source_(&(*clusters)[OtherSide(facts.target)]),
@@ -54,20 +61,7 @@ class Cutover final : public CutoverActions {
     return Persist([&] { return PerformOnce(step); });
   }
 
-  absl::Status UnmarkSource() override {
-    BeginRollback();
-    return Persist([&] { return source_->SetRole(migration::kCopyRole, false); });
-  }
-
-  absl::Status ReopenSource() override {
-    return Persist([&] { return source_->SetFence(false); });
-  }
-
-  absl::Status RefenceTarget() override {
-    BeginRollback();
-    session_.reset();
-    return target_->SetFence(true);
-  }
+  void StopReplicating() { session_.reset(); }
 
   absl::Status CatchUp() {
     if (!session_) {
@@ -78,6 +72,7 @@ class Cutover final : public CutoverActions {
     KW_MIGRATE_LET(goal, source_->ReadRevision());
     Clock::time_point advanced = Clock::now();
     for (int64_t reached = 0;;) {
+      KW_MIGRATE_TRY(lock_->CheckHeld());
       const SessionProgress progress = session_->progress();
       if (progress.has_stopped || absl::IsFailedPrecondition(progress.error) ||
           absl::IsAborted(progress.error)) {
@@ -109,7 +104,7 @@ class Cutover final : public CutoverActions {
       case Step::kUnfenceTarget:
         // Only a cluster that has to match another one must not lose expired keys.
         if (verified_ != 0) KW_MIGRATE_TRY(CheckNoLeaseExpired(target_));
-        return target_->SetFence(false);
+        return MarkTarget(&Marks::is_fenced, false);
       case Step::kCatchUp:
         return Prepare();
       case Step::kFenceSource:
@@ -117,22 +112,30 @@ class Cutover final : public CutoverActions {
       case Step::kVerifyRest:
         return VerifyRest();
       case Step::kMarkSource:
-        return MarkSource();
+        return MakeSourceTheCopy();
       case Step::kOpenTarget:
         return OpenTarget();
       case Step::kUnfenceSource:
-        return source_->SetFence(false);
+        return MarkSource(&Marks::is_fenced, false);
       case Step::kStopTakeover:
-        return source_->SetFence(true);
+      case Step::kRefenceSource:
+        return MarkSource(&Marks::is_fenced, true);
       case Step::kCancelTakeover:
-        return source_->SetRole(kTakeoverRole, false);
+        return MarkSource(&Marks::has_taken_over, false);
       case Step::kUnmarkTarget:
         break;
     }
     // The killed cutover's request to open the other cluster may have been under way when the plan was made.
     KW_MIGRATE_LET(is_copy, source_->IsCopy());
     if (!is_copy) return absl::FailedPreconditionError(source_->name() + " has been opened in the meantime");
-    return target_->SetRole(migration::kCopyRole, false);
+    return MarkTarget(&Marks::is_copy, false);
+  }
+
+  absl::Status MarkSource(bool Marks::* mark, bool value) {
+    return lock_->SetMark(OtherSide(facts_.target), mark, value);
+  }
+  absl::Status MarkTarget(bool Marks::* mark, bool value) {
+    return lock_->SetMark(facts_.target, mark, value);
   }
 
   absl::Status CompareAll() {
@@ -140,7 +143,7 @@ class Cutover final : public CutoverActions {
     compared_ = {verified_, ReadUnixTime()};
     const Marks& marks = *facts_.marks[facts_.target];
     if (marks.is_copy) return absl::OkStatus();
-    if (!facts_.keeps_source) return AdoptCopy(target_, verified_);
+    if (!facts_.keeps_source) return AdoptCopy(clusters_, lock_, facts_.target, verified_);
     KW_MIGRATE_LET(is_untouched, HasUntouchedUsers(target_));
     skips_users_ = marks.was_released && !is_untouched;
     return absl::OkStatus();
@@ -190,8 +193,7 @@ class Cutover final : public CutoverActions {
     source_renewer_.set_active(true);
     if (fenced_ == Clock::time_point()) fenced_ = Clock::now();
     pause_end_ = fenced_ + flags_.pause_max;
-    // An interrupted request could take effect after the rollback, so this connection ignores signals.
-    return source_->Clone().SetFence(true);
+    return MarkSource(&Marks::is_fenced, true);
   }
 
   absl::Status VerifyRest() {
@@ -205,25 +207,28 @@ class Cutover final : public CutoverActions {
       return absl::UnavailableError(source_->name() + " is still receiving writes");
     }
     session_.reset();
+    if (!facts_.keeps_source) KW_MIGRATE_TRY(target_->WriteNote(NoteKind::kFencedUsers, users_.checksums()));
     // An earlier --finish has recorded the users, and only OpenTarget() may replace that.
     return facts_.marks[facts_.target]->was_released ? absl::OkStatus()
                                                      : RecordRelease(/*records_users=*/false);
   }
 
   // This is the last step that can be undone, so it proves that the source has stayed closed.
-  absl::Status MarkSource() {
-    KW_MIGRATE_TRY(source_->SetRole(migration::kCopyRole, true));
+  absl::Status MakeSourceTheCopy() {
+    KW_MIGRATE_TRY(MarkSource(&Marks::is_copy, true));
     KW_MIGRATE_TRY(source_->RecordMembersOf(target_));
     KW_MIGRATE_LET(is_fenced, source_->IsFenced());
     KW_MIGRATE_LET(revision, source_->ReadRevision());
     if (is_fenced && revision == verified_) return absl::OkStatus();
+    // Without a fence, two copies would not show the rollback which of them is the primary.
+    KW_MIGRATE_TRY(MarkSource(&Marks::is_fenced, true));
     return absl::FailedPreconditionError(
         absl::StrCat("the fence of ", source_->name(),
                      " was lifted during the cutover. Stop any job that runs `alarm disarm`, and try again"));
   }
 
   absl::Status OpenTarget() {
-    KW_MIGRATE_TRY(target_->SetRole(migration::kCopyRole, false));
+    KW_MIGRATE_TRY(MarkTarget(&Marks::is_copy, false));
     opened_ = Clock::now();
     if (facts_.keeps_source) KW_MIGRATE_TRY(target_->ForgetOtherCluster());
     return facts_.keeps_source && !skips_users_ ? RecordRelease(/*records_users=*/true) : absl::OkStatus();
@@ -246,11 +251,6 @@ class Cutover final : public CutoverActions {
 
   absl::Status CopyUsers() { return skips_users_ ? absl::OkStatus() : users_.Run(); }
 
-  void BeginRollback() {
-    InterruptAt(-1);
-    pause_end_ = Clock::time_point::max();
-  }
-
   absl::Status Sleep(std::chrono::milliseconds time) {
     return source_->Explain(source_->client().SleepUntil(Clock::now() + time));
   }
@@ -263,16 +263,21 @@ class Cutover final : public CutoverActions {
   absl::Status Persist(const std::function<absl::Status()>& attempt) {
     std::optional<Clock::time_point> patience_end;
     while (true) {
+      KW_MIGRATE_TRY(lock_->CheckHeld());
       const absl::Status status = attempt();
+      // After a stall, any other error may come from the changes of the lock's next holder.
+      if (!status.ok()) KW_MIGRATE_TRY(lock_->CheckHeld());
       if (!absl::IsUnavailable(status)) return status;
       if (!patience_end) patience_end = Clock::now() + kPatience;
       if (Clock::now() >= pause_end_ || (!facts_.keeps_source && Clock::now() >= *patience_end))
         return status;
       WarnOfRetry(status);
-      KW_MIGRATE_TRY(Sleep(std::chrono::milliseconds(250)));
+      KW_MIGRATE_TRY(Sleep(kRetryPause));
     }
   }
 
+  Clusters* const clusters_;
+  CutoverLock* const lock_;
   const CutoverFacts facts_;
   const MigrationFlags& flags_;
   const size_t step_count_;
@@ -330,22 +335,56 @@ void PrintPlan(Clusters* clusters, const CutoverFacts& facts, const std::vector<
   if (facts.target == Side::kNew) WarnOfSingleTrial(clusters);
 }
 
-absl::Status ExplainFailure(const CutoverResult& result, Side target) {
-  const std::string error(result.error.message());
-  switch (result.outcome) {
-    case CutoverOutcome::kSourceServes:
-      return {result.error.code(),
-              absl::StrCat(error, "\nThe cutover has failed, and ", NameSide(OtherSide(target)), " serves.")};
-    case CutoverOutcome::kTargetServes:
-      return {result.error.code(), absl::StrCat(error, "\nThe cutover is done, and ", NameSide(target),
-                                                " serves. Run the command again to finish the last step.")};
-    default:
-      return {result.error.code(),
-              absl::StrCat(error,
-                           "\nThe cutover is unfinished, and writes may be stopped. Run the command again to "
-                           "finish it, or ",
-                           NameCutoverCommand(OtherSide(target)), " to go back.")};
+// Reads the state again, and runs the opposite cutover if `source` is still the primary.
+absl::Status TryRollBack(Clusters* clusters, CutoverLock* lock, Side source, bool refences) {
+  const Observation seen = Observe(clusters);
+  KW_MIGRATE_TRY(seen.errors[source]);
+  const CutoverFacts opposite = {.target = source, .marks = seen.marks};
+  const std::vector<Step> steps = PlanRollback(opposite, refences);
+  if (steps.empty()) return absl::OkStatus();
+  KW_MIGRATE_TRY(lock->Reacquire(seen));
+  const MigrationFlags flags;
+  Cutover cutover(clusters, lock, opposite, flags, 1);
+  return RunCutoverSteps(opposite, steps, &cutover).error;
+}
+
+absl::Status RollBack(Clusters* clusters, CutoverLock* lock, Side source, bool refences) {
+  const Clock::time_point end = Clock::now() + kRollbackPatience;
+  for (int refusals = 0;; std::this_thread::sleep_for(kRetryPause)) {
+    // The source has every write, so it reopens even if the other cluster cannot be fenced.
+    absl::Status status = TryRollBack(clusters, lock, source, std::exchange(refences, false));
+    refusals += absl::IsUnavailable(status) ? 0 : 1;
+    if (status.ok() || refusals == kRollbackRefusalsMax || Clock::now() >= end) return status;
   }
+}
+
+// Says which cluster serves `now`. It succeeds if the cutover is complete after all.
+absl::Status ExplainFailure(Clusters* clusters, const CutoverFacts& facts, const CutoverResult& result,
+                            const Observation& now) {
+  const Side source = OtherSide(facts.target);
+  const absl::Status error = result.error.ok()
+                                 ? absl::FailedPreconditionError("the state has changed after the last step")
+                                 : result.error;
+  const auto add = [&error](const std::string& text) {
+    return absl::Status(error.code(), absl::StrCat(error.message(), "\n", text));
+  };
+  if (IsServing(now.marks, facts.target)) {
+    const std::string done = absl::StrCat("The cutover is done, and ", NameSide(facts.target), " serves");
+    const bool lacks_last_step = now.situation.phase == Phase::kCopyFenced && facts.source_guards_itself;
+    if (lacks_last_step || !now.marks[source])
+      return add(done + ". Run the command again to finish the last step.");
+    Warn(absl::StrCat("Warning: ", error.message()));
+    Announce(absl::StrCat(done, " at ", Joined((*clusters)[facts.target].client().context().flags.endpoints),
+                          ". ", ExplainSituation(now.situation)));
+    return absl::OkStatus();
+  }
+  if (IsServing(now.marks, source))
+    return add("The cutover has failed, and " + NameSide(source) + " serves.");
+  if (!now.marks[source] && !result.source_may_be_fenced && !result.error.ok())
+    return add("The cutover has failed, and has not fenced " + NameSide(source) + ".");
+  return add(absl::StrCat(
+      "The cutover is unfinished, and writes may be stopped. Run the command again to finish it, or ",
+      NameCutoverCommand(source), " to go back."));
 }
 
 absl::Status ExplainUnreachable(Clusters* clusters, Side target, const Observation& seen,
@@ -367,16 +406,11 @@ absl::Status ExplainUnreachable(Clusters* clusters, Side target, const Observati
   return absl::OkStatus();
 }
 
-void PrintCutoverResult(Clusters* clusters, Side target, const std::vector<Step>& steps,
-                        const Cutover& cutover) {
-  if (steps.front() == Step::kCompareAll) {
-    Announce(absl::StrCat("Switched at revision ", cutover.verified_revision(),
-                          ": every key, lease and user is the same. Writes were fenced for ",
-                          Duration(std::chrono::ceil<std::chrono::milliseconds>(cutover.pause())),
-                          ". Point the clients at ",
-                          Joined((*clusters)[target].client().context().flags.endpoints), "."));
-  }
-  Announce(ExplainSituation(Observe(clusters).situation));
+void PrintSwitch(Cluster* target, const Cutover& cutover) {
+  Announce(absl::StrCat("Switched at revision ", cutover.verified_revision(),
+                        ": every key, lease and user is the same. Writes were fenced for ",
+                        Duration(std::chrono::ceil<std::chrono::milliseconds>(cutover.pause())),
+                        ". Point the clients at ", Joined(target->client().context().flags.endpoints), "."));
 }
 
 }  // namespace
@@ -398,18 +432,33 @@ absl::Status RunCutover(Clusters* clusters, const MigrationFlags& flags) {
     return absl::OkStatus();
   }
   PrintPlan(clusters, facts, *steps);
+  WarnOfChangedUsers(clusters, seen);
   if (flags.is_dry_run) return absl::OkStatus();
   KW_MIGRATE_TRY(Confirm(flags, "Switch now?"));
   std::signal(SIGHUP, SIG_IGN);  // A lost terminal must not leave the source fenced.
   const Interrupts interrupts;
-  CutoverLocks locks;
-  KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
-  Cutover cutover(clusters, facts, flags, steps->size());
+  CutoverLock lock(clusters);
+  KW_MIGRATE_TRY(lock.Acquire(seen));
+  Cutover cutover(clusters, &lock, facts, flags, steps->size());
   cutover.InterruptAt(interrupts.descriptor());
   const CutoverResult result = RunCutoverSteps(facts, *steps, &cutover);
   cutover.InterruptAt(-1);
-  if (result.outcome != CutoverOutcome::kSwitched) return ExplainFailure(result, target);
-  PrintCutoverResult(clusters, target, *steps, cutover);
+  if (result.needs_rollback) {
+    // After a lost lock, another command may have lifted the fence on purpose.
+    const bool refences = result.target_may_be_unfenced && lock.CheckHeld().ok();
+    if (refences) cutover.StopReplicating();
+    const absl::Status status = RollBack(clusters, &lock, OtherSide(target), refences);
+    if (!status.ok()) Warn(absl::StrCat("The rollback has failed: ", status.message()));
+    // The record is from before this command has copied the users.
+    if (status.ok() && cutover.has_copied_users())
+      (*clusters)[OtherSide(target)].RemoveNotes({NoteKind::kFencedUsers}).IgnoreError();
+  }
+  // The command may have been stalled at any point, so only the current marks say where clients belong.
+  const Observation now = Observe(clusters);
+  const bool serves = now.marks[target] ? IsServing(now.marks, target) : lock.CheckHeld().ok();
+  if (!result.error.ok() || !serves) return ExplainFailure(clusters, facts, result, now);
+  if (steps->front() == Step::kCompareAll) PrintSwitch(&(*clusters)[target], cutover);
+  Announce(ExplainSituation(now.situation));
   if (flags.skips_passwords) Warn(absl::StrCat("Warning: ", kSkippedPasswordsText));
   return absl::OkStatus();
 }
@@ -426,8 +475,11 @@ absl::Status RunFinish(Clusters* clusters, const MigrationFlags& flags) {
     Announce("Migration complete: the new cluster already serves. " + ExplainSituation(seen.situation));
     return absl::OkStatus();
   }
-  Cutover cutover(clusters, facts, flags, steps.size());
+  CutoverLock lock(clusters, facts.target);
+  KW_MIGRATE_TRY(lock.Acquire(seen));
+  Cutover cutover(clusters, &lock, facts, flags, steps.size());
   KW_MIGRATE_TRY(RunCutoverSteps(facts, steps, &cutover).error);
+  KW_MIGRATE_TRY(lock.CheckHeld());
   if (cutover.has_copied_users()) PrintLine("Copied the changes to users and roles.");
   std::vector<std::string> lines = CompareSettings(clusters);
   if (cutover.has_skipped_users()) {
@@ -458,15 +510,18 @@ absl::Status RunUnfence(Clusters* clusters) {
   KW_MIGRATE_TRY(RefuseSecondWriter(clusters, seen));
   WarnOfSingleTrial(clusters);
   Cluster& copy = (*clusters)[situation.copy()];
-  CutoverLocks locks;
-  KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
+  CutoverLock lock(clusters);
+  KW_MIGRATE_TRY(lock.Acquire(seen));
   const MigrationFlags flags;
-  Cutover helper(clusters, {.target = situation.copy(), .marks = seen.marks}, flags, 1);
+  Cutover helper(clusters, &lock, {.target = situation.copy(), .marks = seen.marks}, flags, 1);
   KW_MIGRATE_TRY(helper.Perform(Step::kCompareAll));
   if (situation.phase == Phase::kCopyFenced) KW_MIGRATE_TRY(CheckNoLeaseExpired(&copy));
-  KW_MIGRATE_TRY(copy.SetFence(false));
+  WarnOfChangedUsers(clusters, seen);
+  KW_MIGRATE_TRY(lock.SetMark(situation.copy(), &Marks::is_fenced, false));
+  KW_MIGRATE_TRY((*clusters)[situation.primary].RemoveNotes({NoteKind::kFencedUsers}));
   KW_MIGRATE_TRY(helper.CatchUp());
   KW_MIGRATE_LET(revision, VerifyCopy(&(*clusters)[situation.primary], &copy, helper.verified_revision()));
+  KW_MIGRATE_TRY(lock.CheckHeld());
   Announce(absl::StrCat(
       situation.phase == Phase::kFollowing ? "There was no fence to lift" : "The fence is lifted", ", and ",
       copy.name(), " has caught up at revision ", revision,

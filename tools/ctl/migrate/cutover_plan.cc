@@ -59,6 +59,19 @@ absl::StatusOr<std::vector<Step>> PlanCutover(const CutoverFacts& facts) {
   }
 }
 
+std::vector<Step> PlanRollback(const CutoverFacts& opposite, bool refences) {
+  KW_CHECK(opposite.marks[opposite.target].has_value());
+  const Situation situation = InterpretMarks(opposite.marks);
+  if (situation.primary != opposite.target || !situation.has_copy()) return {};
+  std::vector<Step> steps;
+  if (situation.phase == Phase::kSwitching) steps = *PlanCutover(opposite);
+  // Two fenced copies would not show which of them is the primary, and two open clusters could both get writes.
+  const std::optional<Marks>& copy = opposite.marks[situation.copy()];
+  if (refences && copy && !copy->is_fenced)
+    steps.insert(std::ranges::find(steps, Step::kUnfenceTarget), Step::kRefenceSource);
+  return steps;
+}
+
 std::string DescribeStep(Step step, const std::string& source, const std::string& target) {
   switch (step) {
     case Step::kCompareAll:
@@ -81,6 +94,8 @@ std::string DescribeStep(Step step, const std::string& source, const std::string
       return absl::StrCat("Fence ", source, ", which needs a new copy if its revision was advanced");
     case Step::kCancelTakeover:
       return absl::StrCat("Make ", target, " the primary again");
+    case Step::kRefenceSource:
+      return absl::StrCat("Fence ", source, " again");
     case Step::kUnmarkTarget:
       break;
   }
@@ -90,28 +105,23 @@ std::string DescribeStep(Step step, const std::string& source, const std::string
 CutoverResult RunCutoverSteps(const CutoverFacts& facts, const std::vector<Step>& steps,
                               CutoverActions* actions) {
   const std::optional<Marks>& source = facts.marks[OtherSide(facts.target)];
-  const bool switches = std::ranges::count(steps, Step::kOpenTarget) != 0;
-  bool source_may_be_fenced = source && source->is_fenced;
-  bool target_may_be_unfenced = false;
+  bool is_before_switch = std::ranges::count(steps, Step::kOpenTarget) != 0;
+  CutoverResult result = {.source_may_be_fenced = source && source->is_fenced};
   for (const Step step : steps) {
-    source_may_be_fenced = source_may_be_fenced || step == Step::kFenceSource;
-    target_may_be_unfenced = target_may_be_unfenced || step == Step::kUnfenceTarget;
+    if (step == Step::kFenceSource) result.source_may_be_fenced = true;
+    if (step == Step::kUnfenceTarget) result.target_may_be_unfenced = true;
     // At most one cluster is open: the target loses its mark only while the source is closed.
-    if (step == Step::kOpenTarget) KW_CHECK(source_may_be_fenced || facts.keeps_source);
+    if (step == Step::kOpenTarget) KW_CHECK(result.source_may_be_fenced || facts.keeps_source);
     if (step == Step::kUnmarkTarget) KW_CHECK(source && source->is_copy);
-    const absl::Status error = actions->Perform(step);
-    if (error.ok()) continue;
-    if (step == Step::kUnfenceSource) return {CutoverOutcome::kTargetServes, error};
     // A request to open the target may take effect although it has failed, so the source must stay fenced.
-    if (step == Step::kOpenTarget || !switches) return {CutoverOutcome::kUnfinished, error};
-    // Two fenced copies would not show which of them is the source.
-    if (source_may_be_fenced && !actions->UnmarkSource().ok()) return {CutoverOutcome::kUnfinished, error};
-    // The source has every write, so it reopens even if the target cannot be fenced.
-    if (target_may_be_unfenced) actions->RefenceTarget().IgnoreError();
-    const bool serves = !source_may_be_fenced || actions->ReopenSource().ok();
-    return {serves ? CutoverOutcome::kSourceServes : CutoverOutcome::kUnfinished, error};
+    if (step == Step::kOpenTarget) is_before_switch = false;
+    result.error = actions->Perform(step);
+    if (result.error.ok()) continue;
+    result.needs_rollback =
+        is_before_switch && (result.source_may_be_fenced || result.target_may_be_unfenced);
+    break;
   }
-  return {};
+  return result;
 }
 
 int64_t ChooseTakeoverRevision(int64_t copy_revision, const Note& seen, std::optional<int64_t> peak_rate,

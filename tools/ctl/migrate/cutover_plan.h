@@ -4,6 +4,7 @@
 //
 // Every step is idempotent, and the plan depends only on the marks, so a rerun continues wherever a run was killed.
 // kOpenTarget is the point of no return: before it the source has every write, and from it on the target has.
+// A rollback is a cutover in the opposite direction, which is planned from newly read marks.
 #pragma once
 
 #include <string>
@@ -26,6 +27,7 @@ enum class Step : uint8_t {
   kUnmarkTarget,  // Together with kUnfenceTarget, it undoes an interrupted cutover in the other direction.
   kStopTakeover,
   kCancelTakeover,
+  kRefenceSource,  // In a rollback, it restores the fence that the failed cutover has lifted.
 };
 
 struct CutoverFacts {
@@ -39,6 +41,9 @@ struct CutoverFacts {
 
 // Returns no steps if the target already serves. An unreachable cluster that is needed gives UNAVAILABLE.
 absl::StatusOr<std::vector<Step>> PlanCutover(const CutoverFacts& facts);
+// Returns the steps that reopen the source of a failed cutover, which is `opposite.target` and must be reachable. There
+// are none unless the marks show that it is still the primary. With `refences`, the other cluster is fenced again.
+std::vector<Step> PlanRollback(const CutoverFacts& opposite, bool refences);
 std::string DescribeStep(Step step, const std::string& source, const std::string& target);
 
 class CutoverActions {
@@ -46,24 +51,16 @@ class CutoverActions {
   virtual ~CutoverActions() = default;
 
   virtual absl::Status Perform(Step step) = 0;
-  // These undo a failed cutover. They are called only while the target is known not to have been opened.
-  virtual absl::Status UnmarkSource() = 0;
-  virtual absl::Status RefenceTarget() = 0;
-  virtual absl::Status ReopenSource() = 0;
-};
-
-enum class CutoverOutcome : uint8_t {
-  kSwitched,
-  kSourceServes,
-  kTargetServes,  // A step after the switch has failed.
-  kUnfinished,    // Possibly no cluster accepts writes.
 };
 
 struct CutoverResult {
-  CutoverOutcome outcome = CutoverOutcome::kSwitched;
   absl::Status error;
+  bool source_may_be_fenced = false;
+  bool target_may_be_unfenced = false;
+  bool needs_rollback = false;
 };
 
+// Stops at the first error.
 CutoverResult RunCutoverSteps(const CutoverFacts& facts, const std::vector<Step>& steps,
                               CutoverActions* actions);
 

@@ -22,6 +22,8 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
           reaches_copy ? "the old cluster is no copy" : seen.errors[situation.copy()].message(),
           ". If that cluster is permanently gone, stop `keywayctl migrate trial`, and add --accept-loss"));
     }
+    CutoverLock lock(clusters, situation.primary);
+    KW_MIGRATE_TRY(lock.Acquire(seen));
     KW_MIGRATE_TRY(primary.ForgetOtherCluster());
     Announce("The migration has ended. Keep clients away from " + copy.name() + ", which was not fenced.");
     return absl::OkStatus();
@@ -47,21 +49,22 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
     return absl::FailedPreconditionError("nothing was changed, because " + copy.name() +
                                          " may have writes of its own. To end anyway, add --accept-loss");
   }
+  WarnOfChangedUsers(clusters, seen);
   PrintLine(absl::StrCat(
       "Plan: stop keeping ", copy.name(), " (", Joined(copy.client().context().flags.endpoints),
       ") current, and fence it if it is reachable. Its data stays. Afterwards there is no switch to it."));
   KW_MIGRATE_TRY(Confirm(flags, "End the migration?"));
-  CutoverLocks locks;
-  KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
+  CutoverLock lock(clusters);
+  KW_MIGRATE_TRY(lock.Acquire(seen));
   if (reaches_copy) {
-    KW_MIGRATE_TRY(copy.SetRole(kRetiredRole, true));
-    KW_MIGRATE_TRY(copy.Close());
+    KW_MIGRATE_TRY(lock.SetMark(situation.copy(), &Marks::is_retired, true));
+    KW_MIGRATE_TRY(lock.Close(situation.copy()));
   } else {
     Warn(absl::StrCat("Warning: ", copy.name(),
                       " is unreachable, and was not fenced. Keep its clients away from it."));
   }
   KW_MIGRATE_TRY(primary.ForgetOtherCluster());
-  KW_MIGRATE_TRY(primary.SetRole(kTakeoverRole, false));
+  KW_MIGRATE_TRY(lock.SetMark(situation.primary, &Marks::has_taken_over, false));
   Announce(ExplainSituation({Phase::kEnded, situation.primary}));
   // A client may have written between the check and the fence.
   return writers.ok() ? CheckSingleWriter(clusters, Observe(clusters)) : absl::OkStatus();

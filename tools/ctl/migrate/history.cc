@@ -5,13 +5,21 @@
 #include <tuple>
 
 #include "output/quoting.h"
+#include "rewind/key_pages.h"
 
 namespace keyway::ctl::migrate {
 namespace {
 
 constexpr size_t kBatchRevisionsMax = 1000;
 constexpr size_t kBatchBytesMax = 8 << 20;
-constexpr size_t kReportedWritesMax = 100'000;
+
+Write DescribeWrite(const mvccpb::KeyValue& pair, int64_t revision, bool is_deletion) {
+  return {.revision = revision,
+          .is_deletion = is_deletion,
+          .key = pair.key(),
+          .value_bytes = pair.value().size(),
+          .value_hash = std::hash<std::string>()(pair.value())};
+}
 
 }  // namespace
 
@@ -104,14 +112,49 @@ absl::StatusOr<std::vector<Write>> ReadWrites(Cluster* cluster, int64_t first, i
     KW_MIGRATE_LET(revision, stream.Next());
     for (const mvccpb::Event& event : revision.events) {
       if (event.kv().key() == kFillerKey) continue;
-      writes.push_back({.revision = revision.number,
-                        .is_deletion = event.type() == mvccpb::Event::DELETE,
-                        .key = event.kv().key(),
-                        .value_bytes = event.kv().value().size(),
-                        .value_hash = std::hash<std::string>()(event.kv().value())});
+      writes.push_back(DescribeWrite(event.kv(), revision.number, event.type() == mvccpb::Event::DELETE));
     }
   }
   return writes;
+}
+
+absl::StatusOr<WriteList> ReadRemainingWrites(Cluster* cluster, int64_t first, int64_t last) {
+  WriteList list;
+  if (first > last) return list;
+  KW_MIGRATE_LET(current, cluster->ReadRevision());
+  KW_MIGRATE_LET(oldest, cluster->FindOldestRevision(std::max<int64_t>(first - 1, 1), current));
+  if (oldest >= first) {
+    list.compacted_revision = oldest;
+    KeyPages pages(&cluster->client(), "", oldest, /*keys_only=*/false, kScannedPageKeysMax);
+    for (mvccpb::KeyValue pair; list.writes.size() < kReportedWritesMax;) {
+      KW_MIGRATE_TRY(cluster->Explain(pages.ReadNext(&pair).code));
+      if (pair.key().empty()) break;
+      if (pair.mod_revision() >= first && pair.mod_revision() <= last && pair.key() != kFillerKey)
+        list.writes.push_back(DescribeWrite(pair, pair.mod_revision(), /*is_deletion=*/false));
+    }
+    std::ranges::stable_sort(list.writes, {}, &Write::revision);
+  }
+  KW_MIGRATE_LET(later, ReadWrites(cluster, std::max(first, oldest + 1), last));
+  list.writes.insert(list.writes.end(), later.begin(), later.end());
+  return list;
+}
+
+std::string FormatWriteList(const WriteList& list, size_t lines_max) {
+  const int64_t compacted = list.compacted_revision;
+  if (compacted == 0) return FormatWrites(list.writes, lines_max);
+  const std::span<const Write> all = list.writes;
+  const auto count =
+      static_cast<size_t>(std::ranges::upper_bound(all, compacted, {}, &Write::revision) - all.begin());
+  std::string text = FormatWrites(all.first(std::min(count, lines_max)), lines_max);
+  if (count > lines_max) {
+    absl::StrAppend(&text, "\n  and more, which `keywayctl get --prefix \"\" --keys-only --rev ", compacted,
+                    " --min-mod-rev ", all.front().revision, "` shows on that cluster");
+  }
+  return absl::StrCat(text, FormatWrites(all.subspan(count), lines_max),
+                      "\nWarning: that cluster has compacted its history at revision ", compacted,
+                      ". Up to there, overwritten values are missing, and deletions are missing or appear at "
+                      "that revision. Read the older keys with --rev ",
+                      compacted, ".");
 }
 
 }  // namespace keyway::ctl::migrate

@@ -14,6 +14,9 @@
 
 namespace keyway::ctl::migrate {
 
+inline constexpr size_t kReportedWritesMax = 100'000;
+inline constexpr int64_t kScannedPageKeysMax = 8192;
+
 // A watch of all keys. It belongs to the cluster's thread.
 class RevisionStream {
  public:
@@ -54,5 +57,15 @@ std::vector<Write> SubtractWrites(std::span<const Write> writes, std::span<const
 std::string FormatWrites(std::span<const Write> writes, size_t lines_max);
 // Returns the writes of the revisions [first, last], or of as many as fit a report.
 absl::StatusOr<std::vector<Write>> ReadWrites(Cluster* cluster, int64_t first, int64_t last);
+
+struct WriteList {
+  std::vector<Write> writes;       // In the order of their revisions.
+  int64_t compacted_revision = 0;  // If it is not 0, the list is incomplete up to this revision.
+};
+
+// The same as ReadWrites(), but for compacted revisions it returns the puts whose values the compaction has kept.
+absl::StatusOr<WriteList> ReadRemainingWrites(Cluster* cluster, int64_t first, int64_t last);
+// The same as FormatWrites(), with a warning about compacted revisions.
+std::string FormatWriteList(const WriteList& list, size_t lines_max);
 
 }  // namespace keyway::ctl::migrate

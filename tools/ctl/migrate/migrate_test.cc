@@ -32,21 +32,6 @@ class ModelClusters final : public CutoverActions {
     states.push_back(marks);
     return fails ? absl::UnavailableError("lost") : absl::OkStatus();
   }
-  absl::Status UnmarkSource() override {
-    source_->is_copy = false;
-    states.push_back(marks);
-    return absl::OkStatus();
-  }
-  absl::Status ReopenSource() override {
-    source_->is_fenced = false;
-    states.push_back(marks);
-    return absl::OkStatus();
-  }
-  absl::Status RefenceTarget() override {
-    target_->is_fenced = true;
-    states.push_back(marks);
-    return absl::OkStatus();
-  }
 
   AllMarks marks;
   std::vector<AllMarks> states;  // Every state in which a kill could leave the clusters.
@@ -56,7 +41,8 @@ class ModelClusters final : public CutoverActions {
  private:
   void Apply(Step step) {
     if (step == Step::kUnfenceTarget) target_->is_fenced = false;
-    if (step == Step::kFenceSource || step == Step::kStopTakeover) source_->is_fenced = true;
+    if (step == Step::kFenceSource || step == Step::kStopTakeover || step == Step::kRefenceSource)
+      source_->is_fenced = true;
     if (step == Step::kCancelTakeover) source_->has_taken_over = false;
     if (step == Step::kMarkSource) source_->is_copy = true;
     if (step == Step::kOpenTarget || step == Step::kUnmarkTarget) target_->is_copy = false;
@@ -75,28 +61,45 @@ CutoverFacts MakeFacts(const AllMarks& marks, Side target, bool is_level) {
       .target = target, .marks = marks, .is_level = is_level, .source_guards_itself = target == Side::kOld};
 }
 
+void AddStates(const ModelClusters& model, std::vector<AllMarks>* states) {
+  for (const AllMarks& state : model.states) {
+    if (std::ranges::count(*states, state) == 0) states->push_back(state);
+  }
+}
+
+// Returns the marks that the rollback leaves.
+AllMarks RollBackModel(const AllMarks& marks, Side source, bool refences, std::vector<AllMarks>* states) {
+  const CutoverFacts opposite = {.target = source, .marks = marks};
+  ModelClusters model(opposite);
+  EXPECT_TRUE(RunCutoverSteps(opposite, PlanRollback(opposite, refences), &model).error.ok());
+  AddStates(model, states);
+  return model.marks;
+}
+
 // Runs one cutover without a failure and with each possible one, checks the outcomes, and collects the states.
 void ExploreCutover(const CutoverFacts& facts, std::vector<AllMarks>* states) {
   const absl::StatusOr<std::vector<Step>> steps = PlanCutover(facts);
   ASSERT_TRUE(steps.ok()) << steps.status();
   const Side source = OtherSide(facts.target);
+  const auto opening = static_cast<size_t>(std::ranges::find(*steps, Step::kOpenTarget) - steps->begin());
   for (size_t failing = 0; failing <= steps->size(); ++failing) {
     for (const bool takes_effect : {false, true}) {
       ModelClusters model(facts);
       model.failing = failing;
       model.takes_effect = takes_effect;
-      const CutoverOutcome outcome = RunCutoverSteps(facts, *steps, &model).outcome;
-      EXPECT_EQ(outcome == CutoverOutcome::kSwitched, failing == steps->size());
-      const bool switches = std::ranges::count(*steps, Step::kOpenTarget) != 0;
-      const bool failed_early =
-          switches &&
-          failing < static_cast<size_t>(std::ranges::find(*steps, Step::kOpenTarget) - steps->begin());
-      EXPECT_EQ(outcome == CutoverOutcome::kSourceServes, failed_early);
-      if (outcome != CutoverOutcome::kUnfinished) {
-        EXPECT_TRUE(Serves(model.marks, failed_early ? source : facts.target));
-      }
-      for (const AllMarks& state : model.states) {
-        if (std::ranges::count(*states, state) == 0) states->push_back(state);
+      const CutoverResult result = RunCutoverSteps(facts, *steps, &model);
+      AddStates(model, states);
+      EXPECT_EQ(result.error.ok(), failing == steps->size());
+      const bool has_failed_early = opening < steps->size() && failing < opening;
+      EXPECT_TRUE(has_failed_early || !result.needs_rollback);
+      const AllMarks marks = result.needs_rollback
+                                 ? RollBackModel(model.marks, source, result.target_may_be_unfenced, states)
+                                 : model.marks;
+      if (has_failed_early) {
+        EXPECT_TRUE(IsServing(marks, source));
+        EXPECT_EQ(marks[facts.target], facts.marks[facts.target]);
+      } else if (result.error.ok()) {
+        EXPECT_TRUE(IsServing(marks, facts.target));
       }
     }
   }
@@ -119,6 +122,23 @@ TEST(MigrationCutover, EitherDirectionFinishesFromEveryStateThatAKillOrAFailureL
     }
   }
   EXPECT_GE(states.size(), 8U);
+  // A stalled command may roll back in any state that the other commands have left.
+  for (const AllMarks& state : states) {
+    for (const Side source : kSides) {
+      std::vector<AllMarks> passed;
+      const bool is_reopened = InterpretMarks(state) == Situation{Phase::kSwitching, source};
+      const AllMarks marks = RollBackModel(state, source, /*refences=*/false, &passed);
+      EXPECT_TRUE(is_reopened ? IsServing(marks, source) : marks == state);
+      for (const AllMarks& each : passed) EXPECT_FALSE(Serves(each, Side::kOld) && Serves(each, Side::kNew));
+    }
+  }
+}
+
+TEST(MigrationCutover, ARollbackWithoutTheTargetReopensOnlyASourceThatIsNoCopy) {
+  EXPECT_EQ(PlanRollback({.target = Side::kOld, .marks = {kFenced, std::nullopt}}, /*refences=*/true),
+            std::vector{Step::kUnfenceTarget});
+  EXPECT_TRUE(
+      PlanRollback({.target = Side::kOld, .marks = {kFencedCopy, std::nullopt}}, /*refences=*/true).empty());
 }
 
 TEST(MigrationCutoverDeathTest, NoPlanMayOpenTheTargetBesideAnOpenSource) {
@@ -174,6 +194,7 @@ TEST(MigrationState, Format1NeverChanges) {
   EXPECT_EQ(MakeNoteId(NoteKind::kWayBackExpected, 0), migration::kWayBackExpectedLease);
   EXPECT_EQ(MakeNoteId(NoteKind::kWayBackCurrent, 0), migration::kWayBackCurrentLease);
   EXPECT_EQ(MakeNoteId(NoteKind::kTrial, 9), 0x6b7780b000000009);
+  EXPECT_EQ(MakeNoteId(NoteKind::kFencedUsers, 9), 0x6b7780d000000009);
   EXPECT_EQ(kMemberRolePrefix, "keyway-migration-member-");
 }
 

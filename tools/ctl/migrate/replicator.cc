@@ -127,7 +127,7 @@ absl::StatusOr<bool> Replicator::ApplyTogether(std::span<const Revision> revisio
     requests.push_back(*std::move(request));
   }
   Client& client = copy_->client();
-  KW_MIGRATE_TRY(copy_->Connect());
+  KW_MIGRATE_TRY(copy_->PrepareChange());
   const Clock::time_point start = Clock::now();
   const std::vector<std::unique_ptr<Rpc>> calls = SendTransactions(&client, requests, is_paced);
   size_t applied = 0;

@@ -15,7 +15,7 @@ namespace keyway::ctl::migrate {
 // revision is therefore the position, and any process can resume there.
 //
 // Many transactions are in flight at once. Each is refused if it arrives too early or a second time, with one exception:
-// an abandoned put that arrives after its key was deleted again. That is detected as a foreign write.
+// an abandoned put that arrives after its key was deleted again. On a copy, that is detected as a foreign write.
 //
 // The object belongs to the thread of the two clusters.
 class Replicator {

@@ -15,13 +15,17 @@ ReplicationSession::ReplicationSession(const Cluster& primary, const Cluster& co
     : options_(options),
       primary_(primary.Clone()),
       copy_(copy.Clone()),
-      lock_(copy, NoteKind::kWriterLock),
+      lock_(copy, NoteKind::kWriterLock, kBriefLockTtlS),
       replicator_(&primary_, &copy_, options.verified_revision),
       audited_primary_(primary.Clone()),
       audited_copy_(copy.Clone()),
       users_(&audited_primary_, &audited_copy_, {.skips_passwords = options.skips_passwords}),
       next_user_sync_(Clock::now() + kUserSyncInterval),
       next_verification_(Clock::now() + options.verify_interval.value_or(std::chrono::nanoseconds(0))) {
+  // The replication's transactions carry their own conditions, and a further round trip would slow it down.
+  const auto check_lock = [this] { return lock_.CheckHeld(); };
+  copy_.GuardChanges({.confirm = check_lock});
+  audited_copy_.GuardChanges({.confirm = check_lock, .limits_delay = true});
   // Writes to the copy are never interrupted, because they could arrive after those of the lock's next holder.
   primary_.WakeAt(writer_.stop_descriptor());
   audited_primary_.WakeAt(auditor_.stop_descriptor());

@@ -44,6 +44,12 @@ Situation InterpretMarks(const BySide<std::optional<Marks>>& marks) {
   return {is_fenced(reachable) ? Phase::kSwitching : Phase::kUnknown, reachable};
 }
 
+bool IsServing(const BySide<std::optional<Marks>>& marks, Side side) {
+  const Situation situation = InterpretMarks(marks);
+  return marks[side] && !marks[side]->is_copy && !marks[side]->is_fenced && situation.primary == side &&
+         situation.phase != Phase::kConflict;
+}
+
 std::string_view NamePhase(Phase phase) {
   constexpr std::string_view kNames[] = {"unknown",     "unstarted",  "following", "switching", "copy-fenced",
                                          "taking-over", "taken-over", "finished",  "ended",     "conflict"};

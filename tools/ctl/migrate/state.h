@@ -79,6 +79,8 @@ struct Situation {
 
 // An unreachable cluster has no marks.
 Situation InterpretMarks(const BySide<std::optional<Marks>>& marks);
+// Returns whether the marks prove that `side` is the primary, and accepts writes.
+bool IsServing(const BySide<std::optional<Marks>>& marks, Side side);
 // Returns the name that status and metrics show.
 std::string_view NamePhase(Phase phase);
 // Returns sentences that describe the situation, and say what to do next.
@@ -90,17 +92,19 @@ std::string NameCutoverCommand(Side side, std::string_view flags = "");
 
 enum class NoteKind : uint8_t {
   kWriterLock = 1,  // The locks have random values and short TTLs. See lease_lock.h.
-  kCutoverLock,
+  kCutoverLock,     // Its version bit is set if the holder has the lock on both clusters.
   kReleased,  // Clients may have written here. The value is the cluster's ID, and `extra` its ReadAuthStamp(), or 0.
   kVerified,         // The copy was equal to the primary at this revision, at the Unix time `extra`.
   kPrimarySeen,      // The primary had this revision at the Unix time `extra`.
   kPeakRate,         // The most revisions per second that the primary has produced.
   kDiverged,         // The copy has foreign writes. They are not older than this revision.
   kTakeover,         // The last revision that this cluster shares with the primary that it replaced.
-  kWayBackExpected,  // See keyway/migration.h. This note and the later ones exist only on the new cluster.
+  kWayBackExpected,  // See keyway/migration.h. This note and the next three exist only on the new cluster.
   kWayBackCurrent,
   kTrial,  // A trial reaches both clusters. The value identifies its machine, and the TTL is short.
   kSecondTrialExpected,  // Trials have run on two machines at once.
+  // On the primary: a checksum of the other cluster's users when a cutover fenced it. `extra` is one of their version.
+  kFencedUsers,
 };
 
 struct Note {

@@ -2,7 +2,6 @@
 //
 // `migrate status`. It asks only the two clusters, so it works on any machine, and while one of them is down.
 #include <algorithm>
-#include <set>
 #include <thread>
 
 #include "migrate/check.h"
@@ -19,6 +18,7 @@ namespace keyway::ctl::migrate {
 namespace {
 
 constexpr std::chrono::seconds kLagWaitMax{2};
+constexpr size_t kDivergedLinesMax = 100;
 
 struct StatusReport {
   Situation situation;
@@ -52,6 +52,24 @@ absl::Status InspectUsers(Cluster* primary, Cluster* copy) {
       ". `keywayctl migrate trial` copies such changes every 10 seconds. If they stay, read its log"));
 }
 
+// A migration that an earlier release has switched lacks the record of the users, which is no problem in itself.
+absl::Status InspectFencedUsers(Cluster* primary, Cluster* copy) {
+  const absl::Status status = CheckFencedUsers(primary, copy);
+  if (!absl::IsUnknown(status)) return status;
+  Warn(absl::StrCat("Warning: ", status.message(), "."));
+  return absl::OkStatus();
+}
+
+// Once the primary has compacted the copy's revision, no comparison can list the foreign writes.
+absl::Status ListWritesAfterDivergence(Cluster* copy, int64_t copy_revision) {
+  KW_MIGRATE_LET(divergence, copy->ReadNote(NoteKind::kDiverged));
+  if (!divergence || divergence->value == 0) return absl::OkStatus();
+  KW_MIGRATE_LET(list, ReadRemainingWrites(copy, divergence->value + 1, copy_revision));
+  return absl::DataLossError(absl::StrCat(
+      "After the last verified revision, ", copy->name(),
+      " has received these writes. Some may be replicated ones:", FormatWriteList(list, kDivergedLinesMax)));
+}
+
 absl::Status InspectCopy(Cluster* primary, Cluster* copy, StatusReport* report) {
   const Situation& situation = report->situation;
   KW_MIGRATE_LET(server, copy->Describe());
@@ -79,39 +97,6 @@ absl::Status InspectCopy(Cluster* primary, Cluster* copy, StatusReport* report) 
   if (!is_replicating)
     return absl::UnavailableError("Nothing is replicating. Start `keywayctl migrate trial`");
   return MeasureLag(copy, *report->revisions[situation.primary], report);
-}
-
-// After the last recorded contact, the primary may have filled revisions with expired leases or foreign writes. The
-// takeover has compacted that history, so this returns the last write of each key that the primary does not show.
-absl::StatusOr<std::vector<Write>> FindDisplacedWrites(Cluster* primary, Cluster* replaced,
-                                                       int64_t takeover_revision, int64_t replaced_revision) {
-  int64_t shared = takeover_revision;
-  for (const NoteKind kind : {NoteKind::kPrimarySeen, NoteKind::kDiverged}) {
-    KW_MIGRATE_LET(note, primary->ReadNote(kind));
-    if (note && note->value > 0) shared = std::min(shared, note->value);
-  }
-  const int64_t last = std::min(takeover_revision, replaced_revision);
-  KW_MIGRATE_LET(oldest, replaced->FindOldestRevision(shared, last));
-  KW_MIGRATE_LET(writes, ReadWrites(replaced, oldest + 1, last));
-  std::vector<Write> displaced;
-  std::set<std::string_view> keys;
-  for (size_t i = writes.size(); i-- > 0;) {
-    const Write& write = writes[i];
-    if (!keys.insert(write.key).second) continue;
-    etcdserverpb::RangeRequest request;
-    etcdserverpb::RangeResponse found;
-    request.set_key(write.key);
-    KW_MIGRATE_TRY(primary->Call(kRange, request, &found));
-    const bool is_shown =
-        found.kvs().empty()
-            ? write.is_deletion
-            : !write.is_deletion && std::hash<std::string>()(found.kvs(0).value()) == write.value_hash;
-    // A client that has written the key since the takeover has replaced the write in any case.
-    if (!is_shown && (found.kvs().empty() || found.kvs(0).mod_revision() <= takeover_revision))
-      displaced.push_back(write);
-  }
-  std::ranges::reverse(displaced);
-  return displaced;
 }
 
 StatusReport GatherStatus(Clusters* clusters, bool compares_every_key) {
@@ -143,7 +128,10 @@ StatusReport GatherStatus(Clusters* clusters, bool compares_every_key) {
   if (writers.ok() && compares_every_key && has_copy)
     report.verified = Note{*report.revisions[seen.situation.copy()], ReadUnixTime()};
   if (has_copy) note_problem(InspectCopy(primary, copy, &report));
+  if (has_copy && absl::IsOutOfRange(writers))
+    note_problem(ListWritesAfterDivergence(copy, *report.revisions[seen.situation.copy()]));
   if (phase == Phase::kFollowing) note_problem(InspectUsers(primary, copy));
+  if (phase == Phase::kCopyFenced) note_problem(InspectFencedUsers(primary, copy));
   if (phase == Phase::kTakenOver) note_problem(ListLostWrites(primary, copy));
   return report;
 }
@@ -192,22 +180,6 @@ void PrintStatusText(const StatusReport& report) {
 }
 
 }  // namespace
-
-absl::Status ListLostWrites(Cluster* primary, Cluster* replaced) {
-  KW_MIGRATE_LET(takeover, primary->ReadNote(NoteKind::kTakeover));
-  if (!takeover) return absl::OkStatus();
-  KW_MIGRATE_LET(last, replaced->ReadRevision());
-  KW_MIGRATE_LET(later, ReadWrites(replaced, takeover->value + 1, last));
-  KW_MIGRATE_LET(displaced, FindDisplacedWrites(primary, replaced, takeover->value, last));
-  std::vector<Write> writes = displaced;
-  writes.insert(writes.end(), later.begin(), later.end());
-  if (writes.empty()) return absl::OkStatus();
-  return absl::DataLossError(
-      absl::StrCat("Only ", replaced->name(), " has these writes:", FormatWrites(writes, 1000),
-                   "\nRead them there with `keywayctl get KEY --rev REVISION`, and repeat "
-                   "the ones you need on ",
-                   primary->name()));
-}
 
 absl::Status RunStatus(Clusters* clusters, const MigrationFlags& flags) {
   const StatusReport report = GatherStatus(clusters, flags.verifies);

@@ -7,7 +7,6 @@
 
 #include "absl/strings/ascii.h"
 #include "cli/password.h"
-#include "keyway/migration.h"
 #include "migrate/users.h"
 #include "text/calendar_time.h"
 
@@ -36,23 +35,17 @@ void WarnOfSingleTrial(Clusters* clusters) {
                     "which ends the way back. Keep a second trial running on another machine."));
 }
 
-absl::Status LockMarks(Clusters* clusters, const Observation& seen, CutoverLocks* locks) {
-  for (const Side side : kSides) {
-    if (!seen.marks[side]) continue;
-    LeaseLock& lock = (*locks)[side].emplace((*clusters)[side], NoteKind::kCutoverLock);
-    const absl::Status status = lock.Acquire(std::chrono::seconds(10));
-    if (absl::IsAlreadyExists(status))
-      return absl::FailedPreconditionError("another cutover, `migrate unfence` or `migrate end` is running");
-    // A fenced or full cluster grants no lease, so the other one's lock counts.
-    if (!absl::IsAborted(status) && !absl::IsFailedPrecondition(status)) KW_MIGRATE_TRY(status);
-  }
-  if (Observe(clusters).marks == seen.marks) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      "the state has changed since the plan was made. Run the command again");
+void WarnOfChangedUsers(Clusters* clusters, const Observation& seen) {
+  const Situation& situation = seen.situation;
+  if (situation.phase != Phase::kCopyFenced || !seen.marks[situation.primary]) return;
+  const absl::Status status =
+      CheckFencedUsers(&(*clusters)[situation.primary], &(*clusters)[situation.copy()]);
+  if (!status.ok()) Warn(absl::StrCat("Warning: ", status.message(), "."));
 }
 
-absl::Status AdoptCopy(Cluster* copy, int64_t verified_revision) {
-  KW_MIGRATE_TRY(copy->SetRole(migration::kCopyRole, true));
+absl::Status AdoptCopy(Clusters* clusters, CutoverLock* lock, Side side, int64_t verified_revision) {
+  Cluster* const copy = &(*clusters)[side];
+  KW_MIGRATE_TRY(lock->SetMark(side, &Marks::is_copy, true));
   KW_MIGRATE_TRY(copy->RemoveNotes({NoteKind::kDiverged, NoteKind::kPrimarySeen, NoteKind::kTakeover}));
   return copy->WriteNote(NoteKind::kVerified, {verified_revision, ReadUnixTime()});
 }

@@ -7,7 +7,7 @@
 #include <string>
 
 #include "migrate/cluster.h"
-#include "migrate/lease_lock.h"
+#include "migrate/cutover_lock.h"
 #include "offline/restore.h"
 
 namespace keyway::ctl::migrate {
@@ -50,12 +50,10 @@ absl::Status ListLostWrites(Cluster* primary, Cluster* replaced);
 void WarnOfSingleTrial(Clusters* clusters);
 // Asks on standard input, unless --yes was given.
 absl::Status Confirm(const MigrationFlags& flags, const std::string& question);
-using CutoverLocks = BySide<std::optional<LeaseLock>>;
-// Takes the cutover lock on each reachable cluster, and fails if the marks have changed since `seen`. Without the lock,
-// one command could reopen or retire a cluster while another one switches.
-absl::Status LockMarks(Clusters* clusters, const Observation& seen, CutoverLocks* locks);
+// Prints a warning if users were changed on a fenced copy. The calling command is about to discard these changes.
+void WarnOfChangedUsers(Clusters* clusters, const Observation& seen);
 // Marks a verified cluster as a copy, and drops the notes that it has from earlier.
-absl::Status AdoptCopy(Cluster* copy, int64_t verified_revision);
+absl::Status AdoptCopy(Clusters* clusters, CutoverLock* lock, Side side, int64_t verified_revision);
 // Returns whether the users of a released cluster are as the migration has left them.
 absl::StatusOr<bool> HasUntouchedUsers(Cluster* cluster);
 std::string FormatUnixTime(int64_t time_s);

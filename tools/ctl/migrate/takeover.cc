@@ -2,7 +2,6 @@
 //
 // A cutover whose source is unreachable. The copy then lacks the source's last writes. Clients may have seen those, so
 // the copy skips past their revisions and compacts: a watch that resumes fails, and its client lists the keys again.
-#include "keyway/migration.h"
 #include "migrate/cutover_plan.h"
 #include "migrate/lease_lock.h"
 #include "migrate/leases.h"
@@ -15,16 +14,19 @@ namespace {
 constexpr int64_t kFillersInFlight = 500;
 constexpr int64_t kFillersPerCompaction = 100'000;
 
+// Only the first write is a guarded call. The others need the key, so they fail once any run has finished the bump.
 absl::Status WriteFillers(Cluster* cluster, int64_t count) {
   etcdserverpb::PutRequest request;
+  etcdserverpb::PutResponse ignored;
   request.set_key(std::string(kFillerKey));
+  KW_MIGRATE_TRY(cluster->Call(kPut, request, &ignored));
+  request.set_ignore_value(true);
   std::vector<std::unique_ptr<Rpc>> calls;
-  for (int64_t i = 0; i < count; ++i) {
+  for (int64_t i = 1; i < count; ++i) {
     calls.push_back(cluster->client().Start(kPut, cluster->client().Timeout()));
     calls.back()->Send(request, true);
   }
   for (const std::unique_ptr<Rpc>& call : calls) {
-    etcdserverpb::PutResponse ignored;
     if (!call->Receive(&ignored)) return cluster->ExplainSilence(*call);
   }
   return absl::OkStatus();
@@ -74,32 +76,39 @@ absl::Status OpenAlone(Clusters* clusters, Side side, bool was_source_reachable)
   Cluster& source = (*clusters)[OtherSide(side)];
   source.DiscoverMembers(&(*clusters)[side]);
   const Observation seen = Observe(clusters);
-  CutoverLocks locks;
-  KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
+  CutoverLock lock(clusters);
+  KW_MIGRATE_TRY(lock.Acquire(seen));
   const bool is_reachable = !absl::IsUnavailable(seen.errors[OtherSide(side)]);
   if (seen.situation != Situation{Phase::kTakingOver, side} || (is_reachable && !was_source_reachable))
     return absl::FailedPreconditionError(is_reachable ? source.name() + " is back" : "the state has changed");
-  if (is_reachable) KW_MIGRATE_TRY(source.Close());
-  return (*clusters)[side].SetRole(migration::kCopyRole, false);
+  if (is_reachable) KW_MIGRATE_TRY(lock.Close(OtherSide(side)));
+  return lock.SetMark(side, &Marks::is_copy, false);
 }
 
 absl::Status TakeOver(Clusters* clusters, Side side, const Observation& seen, int64_t goal) {
-  Cluster* const target = &(*clusters)[side];
-  const LeaseRenewer renewer(*target, true);
+  const LeaseRenewer renewer((*clusters)[side], true);
   {
-    CutoverLocks locks;
-    KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
+    CutoverLock lock(clusters);
+    KW_MIGRATE_TRY(lock.Acquire(seen));
     // This mark makes a running trial release the writer's lock, and fence the source when it returns.
-    KW_MIGRATE_TRY(target->SetRole(kTakeoverRole, true));
-    KW_MIGRATE_TRY(target->SetFence(false));
+    KW_MIGRATE_TRY(lock.SetMark(side, &Marks::has_taken_over, true));
+    KW_MIGRATE_TRY(lock.SetMark(side, &Marks::is_fenced, false));
   }
-  LeaseLock lock(*target, NoteKind::kWriterLock);
+  // The bump holds only the writer's lock, so that the opposite cutover can cancel it.
+  LeaseLock lock((*clusters)[side], NoteKind::kWriterLock, kLongLockTtlS);
   KW_MIGRATE_TRY(lock.Acquire(std::chrono::minutes(1)));
+  Cluster writer = (*clusters)[side].Clone();
+  Cluster* const target = &writer;
+  target->GuardChanges({.confirm = [&lock] { return lock.Confirm(); }, .limits_delay = true});
+  KW_MIGRATE_LET(marks, target->ReadMarks());
+  if (!marks.is_copy || !marks.has_taken_over)
+    return absl::FailedPreconditionError("another command has finished or canceled this switch");
   KW_MIGRATE_LET(earlier, target->ReadNote(NoteKind::kTakeover));
   KW_MIGRATE_LET(revision, target->ReadRevision());
   if (!earlier) KW_MIGRATE_TRY(target->WriteNote(NoteKind::kTakeover, {revision, ReadUnixTime()}));
   KW_MIGRATE_LET(compacted, BumpAndCompact(target, std::max(goal, revision + 1)));
   KW_MIGRATE_TRY(RenewAllLeases(target));
+  KW_MIGRATE_TRY(lock.Confirm());
   KW_MIGRATE_TRY(OpenAlone(clusters, side, seen.marks[OtherSide(side)].has_value()));
   Announce(absl::StrCat("Switched with the data of revision ", earlier ? earlier->value : revision, ". Now ",
                         target->name(), " is at revision ", compacted,

@@ -82,7 +82,11 @@ class Trial {
     }
     renewers_[side].set_active(true);
     KW_MIGRATE_LET(revision, VerifyCopy(&clusters_[OtherSide(side)], copy, 0));
-    KW_MIGRATE_TRY(AdoptCopy(copy, revision));
+    // During the comparison, another trial may have adopted the cluster, and a cutover may have opened it.
+    CutoverLock lock(&clusters_, side);
+    const absl::Status locked = lock.Acquire(seen);
+    const absl::Status status = locked.ok() ? AdoptCopy(&clusters_, &lock, side, revision) : locked;
+    if (!status.ok()) return lock.CheckHeld().ok() ? status : absl::UnavailableError(status.message());
     trusts_notes_ = has_had_copy_ = true;
     return absl::OkStatus();
   }
@@ -103,11 +107,11 @@ class Trial {
       has_checked_fenced_copy_ = false;
     }
     const std::optional<Marks>& copy = seen.marks[metrics_.situation.copy()];
-    if (situation.phase == Phase::kTakingOver || situation.phase == Phase::kTakenOver) {
-      // The locks keep this from fencing a cluster that a cutover has just reopened.
-      CutoverLocks locks;
-      if (copy && !copy->is_fenced && LockMarks(&probes_, seen, &locks).ok())
-        probes_[situation.copy()].Close().IgnoreError();
+    const bool is_replaced = situation.phase == Phase::kTakingOver || situation.phase == Phase::kTakenOver;
+    if (is_replaced && copy && !copy->is_fenced) {
+      // The lock keeps this from fencing a cluster that a cutover has just reopened.
+      CutoverLock lock(&probes_);
+      if (lock.Acquire(seen).ok()) lock.Close(situation.copy()).IgnoreError();
     }
     const bool has_copy = situation.has_copy();
     has_had_copy_ = has_had_copy_ || has_copy;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "migrate/users.h"
 
+#include <algorithm>
 #include <future>
 #include <map>
 #include <random>
@@ -11,6 +12,7 @@
 #include "commands.h"
 #include "etcd/auth.pb.h"
 #include "keyway/base64.hpp"
+#include "keyway/crc32c.h"
 #include "keyway/migration.h"
 #include "output/quoting.h"
 
@@ -139,6 +141,45 @@ absl::StatusOr<std::string> ReadAuthVersion(Cluster* cluster) {
     }
   }
   return text;
+}
+
+// Clusters store this checksum, so it must never change.
+int64_t ChecksumAccounts(const Accounts& accounts) {
+  std::string text = accounts.is_enabled ? "enabled" : "disabled";
+  const auto append = [&text](const char* kind, const std::string& field) {
+    absl::StrAppend(&text, kind, field.size(), ":", field);
+  };
+  for (const auto& [name, user] : accounts.users) {
+    append("user", name);
+    if (user.has_password) append("password", user.password_hash);
+    for (const std::string& role : user.roles) append("has", role);
+  }
+  for (const auto& [name, permissions] : accounts.roles) {
+    append("role", name);
+    for (const auto& [range, type] : permissions) {
+      append("key", range.first);
+      append("end", range.second);
+      append("type", absl::StrCat(static_cast<int>(type)));
+    }
+  }
+  return kw_crc32c(0, text.data(), text.size());
+}
+
+// Returns a checksum that needs no snapshot, and that changes whenever the accounts do. Adding one of the migration's own
+// roles leaves it alone. On etcd 3.4, it misses a change of a password.
+absl::StatusOr<int64_t> ChecksumAuthVersion(Cluster* cluster) {
+  KW_MIGRATE_LET(auth, ReadAuthStatus(cluster));
+  if (!auth.has_header()) {
+    KW_MIGRATE_LET(accounts, ListAccounts(cluster));
+    return ChecksumAccounts(accounts);
+  }
+  etcdserverpb::AuthRoleListResponse list;
+  KW_MIGRATE_TRY(cluster->Call(kRoleList, {}, &list));
+  const int64_t own_roles = std::ranges::count_if(
+      list.roles(), [](const std::string& name) { return name.starts_with(migration::kRolePrefix); });
+  const std::string text = absl::StrCat(static_cast<int64_t>(auth.authrevision()) - own_roles,
+                                        auth.enabled() ? " enabled" : " disabled");
+  return int64_t{kw_crc32c(0, text.data(), text.size())};
 }
 
 // Names the users, roles and switch that differ.
@@ -284,6 +325,30 @@ absl::StatusOr<std::vector<std::string>> CompareUsers(Cluster* primary, Cluster*
   return names;
 }
 
+absl::Status CheckFencedUsers(Cluster* primary, Cluster* copy) {
+  KW_MIGRATE_LET(record, primary->ReadNote(NoteKind::kFencedUsers));
+  if (!record) {
+    KW_MIGRATE_LET(names, CompareUsers(primary, copy));
+    if (names.empty()) return absl::OkStatus();
+    return absl::UnknownError(absl::StrCat("The clusters differ in: ", Joined(names, ", "),
+                                           ". No record shows whether that was changed on ", primary->name(),
+                                           ", or behind the fence of ", copy->name()));
+  }
+  KW_MIGRATE_LET(version, ChecksumAuthVersion(copy));
+  if (version == record->extra) return absl::OkStatus();
+  KW_MIGRATE_LET(current, ReadAccounts(copy));
+  if (ChecksumAccounts(current) == record->value) return absl::OkStatus();
+  KW_MIGRATE_LET(serving, ReadAccounts(primary));
+  const std::vector<std::string> names = NameDifferences(serving, current);
+  if (names.empty()) return absl::OkStatus();
+  const bool have_both_changed = ChecksumAccounts(serving) != record->value;
+  return absl::DataLossError(absl::StrCat(
+      "Users or roles were changed behind the fence of ", copy->name(),
+      have_both_changed ? ", and also on " + primary->name() : "",
+      ". The clusters differ in: ", Joined(names, ", "), ". Repeat the changes that you need on ",
+      primary->name(), ", because its users overwrite the others once the fence is lifted"));
+}
+
 absl::StatusOr<int64_t> ReadAuthStamp(Cluster* cluster) {
   KW_MIGRATE_LET(auth, ReadAuthStatus(cluster));
   // Enabling authentication does not advance the auth revision.
@@ -309,7 +374,9 @@ absl::Status UserSync::Synchronize() {
     return options_.skips_passwords ? NameDifferences(DropPasswords(a), DropPasswords(b))
                                     : NameDifferences(a, b);
   };
+  KW_MIGRATE_LET(version, ChecksumAuthVersion(primary_));
   KW_MIGRATE_LET(wanted, ReadAccounts(primary_));
+  checksums_ = {ChecksumAccounts(wanted), version};
   KW_MIGRATE_LET(current, ReadAccounts(copy_));
   if (find_differences(wanted, current).empty()) return absl::OkStatus();
   KW_MIGRATE_LET(server, copy_->Describe());

@@ -24,6 +24,8 @@ class UserSync {
   // cluster, and so does each call after a change.
   absl::Status Run();
   [[nodiscard]] int change_count() const { return change_count_; }
+  // Returns the note kFencedUsers for the primary's users, as the last successful Run() has copied them.
+  [[nodiscard]] const Note& checksums() const { return checksums_; }
 
  private:
   absl::Status Synchronize();
@@ -33,11 +35,16 @@ class UserSync {
   const UserSyncOptions options_;
   std::string primary_version_, copy_version_;  // Those of the last result.
   absl::Status result_;
+  Note checksums_;
   int change_count_ = 0;
 };
 
 // Names the users, roles and authentication switch that differ. It needs no snapshot, and so compares no password.
 absl::StatusOr<std::vector<std::string>> CompareUsers(Cluster* primary, Cluster* copy);
+
+// A fence stops no change of users or roles. This fails with DATA_LOSS if the fenced copy has had one that the primary
+// lacks. It fails with UNKNOWN if the clusters differ, and the cutover has left no record.
+absl::Status CheckFencedUsers(Cluster* primary, Cluster* copy);
 
 // Returns a positive number that changes with the users, the roles and the authentication switch, except on etcd 3.4.
 absl::StatusOr<int64_t> ReadAuthStamp(Cluster* cluster);

@@ -15,7 +15,6 @@ namespace {
 constexpr size_t kForeignLinesMax = 100;
 constexpr size_t kPrimaryLinesMax = 10;
 constexpr int64_t kRecentRevisions = 1000;  // So many are always compared.
-constexpr int64_t kComparedPageKeysMax = 8192;
 constexpr int64_t kHashedEtcdBytesMax = 64 << 20;
 
 std::string AdviseNewCopy(Cluster* copy) {
@@ -99,8 +98,8 @@ class Comparison {
   }
 
   absl::StatusOr<std::string> ListDifferingKeys() {
-    KeyPages originals(&primary_->client(), "", revision_, /*keys_only=*/false, kComparedPageKeysMax);
-    KeyPages copies(&copy_->client(), "", revision_, /*keys_only=*/false, kComparedPageKeysMax);
+    KeyPages originals(&primary_->client(), "", revision_, /*keys_only=*/false, kScannedPageKeysMax);
+    KeyPages copies(&copy_->client(), "", revision_, /*keys_only=*/false, kScannedPageKeysMax);
     mvccpb::KeyValue original;
     mvccpb::KeyValue copied;
     std::string lines;
@@ -126,22 +125,21 @@ class Comparison {
   }
 
   absl::Status ReportWritesFrom(int64_t first) {
-    KW_MIGRATE_LET(oldest, copy_->FindOldestRevision(first - 1, copy_revision_));
-    const auto copied = ReadWrites(copy_, std::max(first, oldest + 1), copy_revision_);
-    const auto original = ReadWrites(primary_, first, primary_revision_);
+    const auto copied = ReadRemainingWrites(copy_, first, copy_revision_);
+    const auto original = ReadRemainingWrites(primary_, first, primary_revision_);
     std::string text = absl::StrCat("Their histories differ from revision ", first, " on. ");
     if (!copied.ok() || !original.ok()) {
       return Report(absl::StrCat(
           text, "The writes cannot be listed: ", (copied.ok() ? original : copied).status().message()));
     }
-    absl::StrAppend(&text, "Only ", copy_->name(), " has these writes:",
-                    oldest >= first
-                        ? absl::StrCat("\n  those up to revision ", oldest, ", whose history is compacted")
-                        : "",
-                    FormatWrites(SubtractWrites(*copied, *original), kForeignLinesMax));
-    if (const std::vector<Write> missing = SubtractWrites(*original, *copied); !missing.empty()) {
+    const WriteList foreign = {SubtractWrites(copied->writes, original->writes), copied->compacted_revision};
+    const WriteList missing = {SubtractWrites(original->writes, copied->writes),
+                               original->compacted_revision};
+    absl::StrAppend(&text, "Only ", copy_->name(),
+                    " has these writes:", FormatWriteList(foreign, kForeignLinesMax));
+    if (!missing.writes.empty()) {
       absl::StrAppend(&text, "\nOnly ", primary_->name(),
-                      " has these writes:", FormatWrites(missing, kPrimaryLinesMax));
+                      " has these writes:", FormatWriteList(missing, kPrimaryLinesMax));
     }
     return Report(text);
   }
