@@ -23,20 +23,40 @@ std::set<uint64_t> ListAncestry(Tree tree, const Branch& branch) {
   return ids;
 }
 
-// Returns whether all data of `own` was written after a bootstrap that does not descend from `other`.
-bool BeganWithout(Tree tree, const Branch& own, const Branch& other) {
-  const bool began_empty = !own.record.empty() && own.record.front().kind == ForkKind::kBootstrap &&
-                           std::ranges::count(own.record, ForkKind::kRestore, &Fork::kind) == 0;
+// Returns the first branch of the history in which the line of `own` was bootstrapped, or null.
+const Branch* FindBootstrap(Tree tree, const Branch& own) {
+  if (own.record.empty() || own.record.front().kind != ForkKind::kBootstrap) return nullptr;
+  const Fork& fork = own.record.front();
+  const Branch* first = nullptr;
+  for (const Branch* const each : tree) {
+    if (each->history == 0 || (each->history != fork.id && each->history != fork.derived_id)) continue;
+    if (first == nullptr || each->first.time_ms < first->first.time_ms) first = each;
+  }
+  return first;
+}
+
+// Returns the branch that shows the start of `own`, if all its data was written after a bootstrap that does not descend
+// from `other`. Otherwise it returns null.
+const Branch* FindStartWithout(Tree tree, const Branch& own, const Branch& other) {
   const bool may_be_ancestor = !other.is_labeled && own.record.size() > 1;
-  return began_empty && !may_be_ancestor && !AreRelated(tree, own, other);
+  if (own.record.empty() || own.record.front().kind != ForkKind::kBootstrap || may_be_ancestor ||
+      AreRelated(tree, own, other)) {
+    return nullptr;
+  }
+  const Branch* const start = own.record.size() > 1 ? FindBootstrap(tree, own) : nullptr;
+  const bool follows_other =
+      start != nullptr && other.last.revision > 1 && other.first.time_ms < start->first.time_ms;
+  if (follows_other) return start;
+  // A restore brings data from elsewhere, unless it has restored a start beside `other`.
+  return std::ranges::count(own.record, ForkKind::kRestore, &Fork::kind) == 0 ? &own : nullptr;
 }
 
 bool ReplacesBranch(Tree tree, const Branch& own, const Branch& other) {
   // A clone and a rollback leave the same files, and so do their originals.
   const bool is_sibling_or_descendant = ListAncestry(tree, other).contains(own.history);
   if (is_sibling_or_descendant || !other.EndsBefore(own)) return false;
-  // A cluster that began empty and was never restored is no substitute for the data of another.
-  return !BeganWithout(tree, own, other);
+  // A cluster that began empty is no substitute for the data of another, and neither are its descendants.
+  return FindStartWithout(tree, own, other) == nullptr;
 }
 
 // Compares a path with the last step of another, and stops once it has passed that step.
@@ -96,9 +116,9 @@ bool BeganEmptyAfter(Tree tree, const Branch& own, const Branch& earlier) {
   // Clients can write before the first full backup. Far more revisions mean that the first chains have expired, so that
   // `own` may be the older branch.
   constexpr int64_t kEarlyRevisionsMax = 1000;
-  const bool shows_start = own.first.revision < std::max(earlier.last.revision, kEarlyRevisionsMax);
-  return shows_start && earlier.last.revision > 1 && earlier.first.time_ms < own.first.time_ms &&
-         BeganWithout(tree, own, earlier);
+  const Branch* const start = FindStartWithout(tree, own, earlier);
+  return start != nullptr && start->first.revision < std::max(earlier.last.revision, kEarlyRevisionsMax) &&
+         earlier.last.revision > 1 && earlier.first.time_ms < start->first.time_ms;
 }
 
 std::vector<const Branch*> ListRivals(Tree tree, const Branch& own) {

@@ -44,8 +44,8 @@ constexpr uint64_t MakeTrunkId(uint64_t history) { return MixHistoryId({history}
 // Returns whether the labels or the record of `own` show that both have a common ancestor.
 bool AreRelated(Tree tree, const Branch& own, const Branch& other);
 
-// Returns whether `own` began empty although the destination already had the data of the unrelated branch `earlier`.
-// This needs the record of `own`.
+// Returns whether `own` or an ancestor began empty although the destination already had the data of the unrelated branch
+// `earlier`. This needs the record of `own`.
 bool BeganEmptyAfter(Tree tree, const Branch& own, const Branch& earlier);
 
 // Returns the branches that `own` has not replaced. A restore takes a branch by itself only if there are none.

@@ -171,7 +171,10 @@ TEST_F(ChainChoiceTest, SuggestsTheDataFromBeforeEmptyStarts) {
   EXPECT_EQ(Choose({}), 0);
   EXPECT_TRUE(Says("\n  history 1 of cluster 1, started by bootstrap"));
   EXPECT_TRUE(Says("\n  history 4 of cluster 4, began empty"));
-  EXPECT_TRUE(Says("--history=2, because it has the data from before the empty start"));
+  EXPECT_TRUE(Says("No history is suggested, because a history that began empty has outgrown"));
+  folder_.histories[0].key_count = 50;
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("--history=1, because it has the data from before the empty start"));
 
   for (const RestoreTarget& target : {RestoreTarget{.histories = {{4}}}, RestoreTarget{.cluster = 4}}) {
     EXPECT_EQ(Choose(target), 5);
@@ -179,6 +182,48 @@ TEST_F(ChainChoiceTest, SuggestsTheDataFromBeforeEmptyStarts) {
   }
   EXPECT_EQ(Choose({.histories = {{1}}}), 2);
   EXPECT_TRUE(choice_.notes.empty());
+}
+
+TEST_F(ChainChoiceTest, NewAddressesDoNotMakeAnEmptyStartLikely) {
+  Add({.time_s = 1, .steps = {{2}, {3}}});
+  Add({.history = 2, .time_s = 5, .steps = {{6}}, .cluster = 2});
+  List();
+  SetOrigin(0, ForkKind::kBootstrap, "a=old");
+  SetOrigin(1, ForkKind::kBootstrap, "a=new");
+  EXPECT_EQ(Choose({.members = {"a", "a=new"}}), 0);
+  EXPECT_TRUE(Says("--history=1, because it has the data from before the empty start"));
+}
+
+TEST_F(ChainChoiceTest, ADescendantOfAnEmptyStartIsNeitherChosenNorSuggested) {
+  Add({.time_s = 1, .steps = {{2}, {3}}});
+  Add({.history = 2, .time_s = 5, .steps = {{6}}, .cluster = 2});
+  Add({.history = 3, .parent = 2, .time_s = 8, .revision = 1'000'000'002, .steps = {{9}}, .cluster = 3});
+  List();
+  for (BackupHistory& history : folder_.histories) history.key_count = history.id == 1 ? 50 : 1;
+  for (const ForkKind kind :
+       {ForkKind::kRestore, ForkKind::kRecovery, ForkKind::kForced, ForkKind::kFailover}) {
+    for (const std::string address : {"a=old", "a=new"}) {
+      SetOrigin(0, ForkKind::kBootstrap, "a=old");
+      SetOrigin(1, ForkKind::kBootstrap, address);
+      SetOrigin(2, kind, address);
+      HistoryRecord& record = folder_.histories[2].record;
+      record.insert(record.begin(), folder_.histories[1].record.front());
+      EXPECT_EQ(Choose({.members = {"a", address}}), 0);
+      EXPECT_TRUE(Says("--history=1, because") && Says("descends from a history that began empty"));
+      EXPECT_NE(Choose({.histories = {{3}}}), 0);
+      EXPECT_TRUE(Says("history 3 descends from a history that began empty"));
+    }
+  }
+}
+
+TEST_F(ChainChoiceTest, ARestoreOfTheEarlierDataReplacesTheEmptyStart) {
+  Add({.time_s = 1, .steps = {{2}, {3}}});
+  Add({.history = 2, .time_s = 5, .steps = {{6}}, .cluster = 2});
+  Add({.history = 3, .parent = 1, .time_s = 8, .revision = 3, .steps = {{9}}, .cluster = 3});
+  List();
+  for (size_t i = 0; i < 3; ++i) SetOrigin(i, ForkKind::kBootstrap, "a=url");
+  folder_.histories[2].record = {folder_.histories[0].record.front(), {.id = 3, .kind = ForkKind::kRestore}};
+  EXPECT_EQ(Choose({}), 4);
 }
 
 // A new cluster has no record while a member is absent. It gets its label later, and its first chains may expire.
@@ -375,6 +420,8 @@ TEST_F(ChainChoiceTest, TheRecoveryOfAnEmptyStartDoesNotReplaceTheEarlierData) {
   EXPECT_TRUE(Says("history 1 of") && Says("history 3 of"));
 
   record.back().kind = ForkKind::kRestore;
+  EXPECT_EQ(Choose({}), 0);
+  record.front().id = 9;  // The backup comes from another folder.
   EXPECT_EQ(Choose({}), 3);
 }
 

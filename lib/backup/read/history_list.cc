@@ -38,7 +38,10 @@ std::vector<const BackupHistory*> ListEarlierData(const BackupFolder& folder, co
 std::string DescribeOrigin(const BackupFolder& folder, const BackupHistory& history) {
   if (history.id != history.history)
     return "a branch of " + doctor::HexId(history.history) + " after a clone or a rollback";
-  if (!ListEarlierData(folder, history).empty()) return "began empty beside earlier data";
+  if (!ListEarlierData(folder, history).empty()) {
+    return history.record.size() > 1 ? "descends from a history that began empty beside earlier data"
+                                     : "began empty beside earlier data";
+  }
   const ForkKind kind = history.record.empty() ? ForkKind::kUnknown : history.record.back().kind;
   const std::string start =
       kind == ForkKind::kUnknown ? "" : absl::StrCat("started by ", std::string(NameForkKind(kind)));
@@ -81,11 +84,33 @@ void CountHistoryKeys(BackupFolder* folder, BackupHistory* history) {
   if (state.Open(folder, &copy, {}).ok()) history->key_count = state.GetKeys().size();
 }
 
-// Returns the history that the user most likely wants, and the reason.
+// Returns whether an empty start may have been intended: it has outgrown the data before it, and has been succeeded since.
+bool HasOutgrownEarlierData(const BackupFolder& folder, const BackupHistory& history,
+                            const BackupHistory& newest) {
+  return (history.history != newest.history || history.record.size() > 1) &&
+         std::ranges::all_of(ListEarlierData(folder, history), [&](const BackupHistory* earlier) {
+           return std::tie(history.key_count, history.last.revision) >
+                  std::tie(earlier->key_count, earlier->last.revision);
+         });
+}
+
+// Returns the history that the user most likely wants, and the reason. It is never an empty start beside earlier data, or a
+// descendant of one. If no other history is likely, the result is null and the reason for that.
 std::pair<const BackupHistory*, const char*> FindLikelyHistory(const BackupFolder& folder,
                                                                HistoryList histories,
                                                                const std::set<std::string>& members) {
   const char* reason = "its cluster ran last. Check that it is not a drill or a clone";
+  const auto began_empty = [&](const BackupHistory* history) {
+    return !ListEarlierData(folder, *history).empty();
+  };
+  if (std::ranges::any_of(histories, [&](const BackupHistory* history) {
+        return began_empty(history) && HasOutgrownEarlierData(folder, *history, *histories.back());
+      })) {
+    return {nullptr,
+            "a history that began empty has outgrown the data before it, and may be the intended one"};
+  }
+  if (std::erase_if(histories, began_empty) != 0) reason = "it has the data from before the empty start";
+  if (histories.empty()) return {nullptr, "all of these lack the data of an earlier history in this folder"};
   // A rule counts only if it leaves a history.
   const auto rule_out = [&](const auto& is_unlikely, const char* why) {
     if (std::ranges::all_of(histories, is_unlikely)) return;
@@ -101,17 +126,6 @@ std::pair<const BackupHistory*, const char*> FindLikelyHistory(const BackupFolde
       "it is the last one with the configured members");
   rule_out([](const BackupHistory* history) { return IsForcedAlone(*history); },
            "force_new_cluster has started the other one on a single member");
-  // An older empty start that has outgrown the data before it was probably intended.
-  const HistoryList left = histories;
-  rule_out(
-      [&](const BackupHistory* history) {
-        return std::ranges::any_of(ListEarlierData(folder, *history), [&](const BackupHistory* earlier) {
-          const bool is_smaller = std::tie(history->key_count, history->last.revision) <
-                                  std::tie(earlier->key_count, earlier->last.revision);
-          return std::ranges::count(left, earlier) != 0 && (history == left.back() || is_smaller);
-        });
-      },
-      "it has the data from before the empty start");
   const auto last_sign_ms = [](const BackupHistory* history) {
     return std::max(history->last.time_ms, history->marked_ms);
   };
@@ -134,6 +148,9 @@ std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
   }
   const auto [likely, reason] = FindLikelyHistory(*folder, histories, members);
   const std::string text = DescribeHistories(*folder, histories);
+  if (likely == nullptr)
+    return absl::StrCat(text, "\n  No history is suggested, because ", reason,
+                        ". Compare the keys and the times.");
   // Only its full backup tells whether a history without a parent began empty.
   if (likely->members.empty() && likely->parent == 0 && likely->history != histories.front()->history) {
     return text +
@@ -167,9 +184,13 @@ std::string WarnOfEmptyStart(BackupFolder* folder, BackupHistory* history) {
   }
   if (earlier.empty()) return "";
   const std::string start = FormatPointInTime(history->first.time_ms);
-  const std::string fact = found.empty() ? " may have begun empty by " + start +
-                                               ": its backups do not show that it has the earlier data"
-                                         : " began empty at " + start + ", and lacks the earlier data";
+  std::string fact =
+      " may have begun empty by " + start + ": its backups do not show that it has the earlier data";
+  if (!found.empty()) {
+    fact =
+        history->record.size() > 1 ? " descends from a history that began empty" : " began empty at " + start;
+    fact += ", and lacks the earlier data";
+  }
   return "history " + doctor::HexId(history->id) + fact +
          ". For that data, use --history with one of these:" + DescribeHistories(*folder, earlier);
 }

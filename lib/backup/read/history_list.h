@@ -17,7 +17,8 @@ using HistoryList = std::vector<BackupHistory*>;
 std::string DescribeHistories(const BackupFolder& folder, const HistoryList& histories);
 
 // Reads the origins and the keys of the histories, and returns their lines and one that suggests the likely history.
-// If that history may have begun empty, the last line says so instead. `members` is RestoreTarget::members.
+// An empty start beside earlier data and its descendants are never suggested. If no history is likely, or the likely one
+// may have begun empty, the last line says so instead. `members` is RestoreTarget::members.
 std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
                            const std::set<std::string>& members);
 
