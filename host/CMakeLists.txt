@@ -26,16 +26,16 @@ keyway_host_library(keyway_system LIGHT FOLDER system
   LIBS keyway_base keyway_text absl::cord absl::status)
 # keywayctl links this library, so it must not depend on the rest of the kernel.
 keyway_host_library(keyway_common COLD FOLDER common
-  SOURCES base_config.cc config_file.cc installation.cc machine_defaults.cc member_summary.cc start_undo.cc
-          generated_cluster.cc store_engine.cc
+  SOURCES base_config.cc config_file.cc directory_swap.cc installation.cc machine_defaults.cc member_summary.cc
+          start_undo.cc generated_cluster.cc store_engine.cc
   LIBS keyway_layout keyway_plugin_host keyway_resources keyway_system)
 keyway_host_library(keyway_offline LIGHT FOLDER offline
   SOURCES bulk_load.cc etcd_replay.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc
   LIBS keyway_core keyway_etcd_codec keyway_etcd_file absl::status)
 keyway_host_library(keyway_data COLD FOLDER data
   SOURCES auto_restore.cc data_directory.cc data_swap.cc directory_files.cc export.cc force_new_cluster.cc
-          master_keys.cc recover.cc restore.cc set_aside_data.cc unused_data.cc
-  LIBS keyway_layout keyway_offline keyway_plugin_host keyway_system)
+          master_keys.cc recover.cc restore.cc set_aside_data.cc staged_plugins.cc unused_data.cc
+  LIBS keyway_common keyway_layout keyway_offline keyway_plugin_host keyway_system)
 keyway_host_library(keyway_start COLD FOLDER start
   SOURCES client_urls.cc config_checks.cc core_options.cc readiness.cc silent_members.cc
           path_options.cc start_policy.cc warnings.cc

@@ -61,7 +61,13 @@ bool DataSwap::HasDefaultDirectories() const {
          });
 }
 
-bool DataSwap::HasRemovedData() const { return !layout::ListEntries(data_dir_, kAsidePrefix).empty(); }
+// Up to release 0.7, an interrupted `snapshot restore --replace` left nothing but these subdirectories.
+bool DataSwap::HasRemovedData() const {
+  return !layout::ListEntries(data_dir_, kAsidePrefix).empty() ||
+         std::ranges::any_of(directories_, [](const PluginDirectory& directory) {
+           return !ListKeptDirectories(directory.path).empty();
+         });
+}
 
 std::string DataSwap::CommitSetAside(std::string* path) const {
   std::error_code code;
@@ -123,35 +129,40 @@ std::string DataSwap::CommitRestore() const {
   return code ? ExplainFileFailure("rename", restoring_path(), code) : SyncFileOrDirectory(data_dir_);
 }
 
-// `from` keeps its name until the move is durable, so the next start repeats an interrupted move.
-std::string DataSwap::MoveRestored(const Path& from, const PluginDirectory& directory) const {
-  std::string fault = DeletePluginEntries(directory);
-  if (!fault.empty()) return fault;
-  if (IsMovable(directory) && ::rename(from.c_str(), directory.path.c_str()) == 0) return "";
-  if (fault = CopyPluginEntries(from, directory.path); !fault.empty()) return fault;
-  std::error_code code;
-  std::filesystem::rename(from, from.string() + ".copied", code);
-  return code ? ExplainFileFailure("rename", from, code) : SyncFileOrDirectory(from.parent_path());
-}
-
+// `restored` keeps its name until its files are installed, so the next start repeats an interrupted attempt.
 std::string DataSwap::FinishRestore() const {
   const Path restored = Path(data_dir_) / "auto-restored";
+  const Path installed = Path(data_dir_) / "auto-installed";
   std::error_code code;
-  if (!MayExist(restored)) return "";
+  if (MayExist(installed)) std::filesystem::remove_all(installed, code);
+  if (code || !MayExist(restored)) return ExplainFileFailure("delete", installed, code);
+  // A release up to 0.7 may have installed one of them already.
+  std::vector<PluginDirectory> pending;
   for (const PluginDirectory& directory : directories_) {
+    if (std::filesystem::exists(restored / directory.kind, code)) pending.push_back(directory);
     // Either wrong guess would delete the restored data.
-    const bool is_pending = std::filesystem::exists(restored / directory.kind, code);
     if (code) return ExplainFileFailure("inspect", restored / directory.kind, code);
-    if (!is_pending) continue;
-    if (std::string fault = MoveRestored(restored / directory.kind, directory); !fault.empty()) return fault;
   }
+  DirectorySwap swap(pending, data_dir_);
+  absl::Status status = swap.Begin({});
+  if (!status.ok()) return std::string(status.message());
+  for (const PluginDirectory& directory : pending) {
+    std::string fault =
+        LinkPluginEntries(restored / directory.kind, DirectorySwap::GetNewPath(directory.path));
+    if (!fault.empty()) return fault;
+  }
+  if (status = swap.Commit({.command = "keywayd"}); !status.ok()) return std::string(status.message());
+  // A partly deleted `restored` must not be installed again.
+  std::filesystem::rename(restored, installed, code);
+  if (code) return ExplainFileFailure("rename", restored, code);
   if (std::string fault = SyncFileOrDirectory(data_dir_); !fault.empty()) return fault;
-  std::filesystem::remove_all(restored, code);
-  return code ? ExplainFileFailure("delete", restored, code) : SyncFileOrDirectory(data_dir_);
+  std::filesystem::remove_all(installed, code);
+  return ExplainFileFailure("delete", installed, code);
 }
 
 std::string DataSwap::FinishPending() const {
-  const std::string fault = FinishSetAside();
+  std::string fault(DirectorySwap(directories_, data_dir_).CleanUp().message());
+  if (fault.empty()) fault = FinishSetAside();
   return fault.empty() ? FinishRestore() : fault;
 }
 

@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
+#include <unistd.h>
 
 #include "keyway/entry_names.hpp"
 #include "layout/disk_files.h"
@@ -51,18 +52,19 @@ std::string DeletePluginEntries(const PluginDirectory& owner) {
   return entries.empty() ? "" : SyncFileOrDirectory(directory);
 }
 
-std::string CopyPluginEntries(const std::filesystem::path& from, const std::filesystem::path& to) {
+std::string LinkPluginEntries(const std::filesystem::path& from, const std::filesystem::path& to) {
   std::error_code code;
   for (const std::filesystem::path& entry : layout::ListPluginEntries(from, &code)) {
+    if (entry.filename() == entry_names::kLock) continue;
     const std::filesystem::path copy = to / entry.filename();
     const bool is_directory = !code && std::filesystem::is_directory(entry, code);
-    if (!code && is_directory) std::filesystem::create_directory(copy, code);
-    if (!code && !is_directory) std::filesystem::copy_file(entry, copy, code);
+    if (!code && is_directory) std::filesystem::create_directory(copy, entry, code);
+    if (!code && !is_directory && ::link(entry.c_str(), copy.c_str()) != 0)
+      std::filesystem::copy_file(entry, copy, code);
     if (code) break;
-    std::string fault = is_directory ? CopyPluginEntries(entry, copy) : SyncFileOrDirectory(copy);
-    if (!fault.empty()) return fault;
+    if (std::string fault = is_directory ? LinkPluginEntries(entry, copy) : ""; !fault.empty()) return fault;
   }
-  return code ? ExplainFileFailure("copy files to", to, code) : SyncFileOrDirectory(to);
+  return ExplainFileFailure("copy files to", to, code);
 }
 
 }  // namespace keyway

@@ -9,16 +9,11 @@
 #include <system_error>
 #include <vector>
 
+#include "host/common/directory_swap.h"
 #include "kernel/config/config.h"
 #include "kernel/config/schema.h"
 
 namespace keyway {
-
-struct PluginDirectory {
-  std::string kind;  // "storage" or "log"
-  std::string path;
-  std::string plugin;  // As configured.
-};
 
 // `options[i]` belongs to `config.plugins[i]`.
 std::vector<PluginDirectory> ListPluginDirectories(const Config& config, const std::vector<Options>& options);
@@ -27,8 +22,8 @@ std::vector<PluginDirectory> ListPluginDirectories(const Config& config, const s
 // other files in their directory, such as a backup, and those are kept.
 [[nodiscard]] std::string DeletePluginEntries(const PluginDirectory& owner);
 
-// Copies the entries of `from` durably into `to`, which may be on another file system.
-[[nodiscard]] std::string CopyPluginEntries(const std::filesystem::path& from,
+// Links the files of `from` into `to`, or copies them if that is on another file system. The lock file is left out.
+[[nodiscard]] std::string LinkPluginEntries(const std::filesystem::path& from,
                                             const std::filesystem::path& to);
 
 [[nodiscard]] std::string SyncFileOrDirectory(const std::filesystem::path& path);

@@ -1,14 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/data/recover.h"
 
-#include <fcntl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cstdio>
-#include <cstring>
 #include <filesystem>
 #include <optional>
 
@@ -16,6 +12,7 @@
 #include "host/system/exit_codes.h"
 #include "host/data/directory_files.h"
 #include "host/data/export.h"
+#include "host/data/staged_plugins.h"
 #include "host/offline/offline.h"
 
 namespace keyway {
@@ -77,93 +74,58 @@ int ServeExports(const core::CoreConfig& config, const core::CoreDeps& deps) {
   return kExitOk;
 }
 
-// The store's own directory, not a link to it.
-std::filesystem::path StoreDirectory(const Recovery& recovery) {
-  const std::vector<Options> options = recovery.plugins->PluginOptions();
-  std::filesystem::path directory;
-  for (size_t i = 0; i < options.size(); ++i) {
-    if (recovery.config->plugins[i].kind == "storage") directory = options[i].Text("dir");
-  }
-  std::error_code code;
-  const std::filesystem::path real = std::filesystem::canonical(directory, code);
-  return code ? directory : real;
-}
-
-// Why no copy can be made beside the store and take its place, or "".
-std::string WhyNoCopy(const std::filesystem::path& store) {
-  struct statx status = {};
-  const bool is_mounted = statx(AT_FDCWD, store.c_str(), 0, 0, &status) == 0 &&
-                          (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
-  if (!is_mounted && faccessat(AT_FDCWD, store.parent_path().c_str(), W_OK, AT_EACCESS) == 0) return "";
-  return store.string() + " is damaged and must be replaced by a copy, but " +
-         (is_mounted ? "it is a mount point" : "its owner cannot write to the parent directory") +
-         ". Move its files into a new subdirectory, set [storage] dir to that, and run this command again "
-         "with --config";
-}
-
 // A second, new store beside the member's own one, of the same engine.
 class StoreCopy {
  public:
   explicit StoreCopy(const Recovery& recovery)
-      : config_(*recovery.config), directory_(StoreDirectory(recovery)) {
-    std::erase_if(config_.plugins, [](const PluginSection& section) { return section.kind != "storage"; });
-    RawValue directory;
-    directory.key = "dir";
-    directory.path = {"dir"};
-    directory.kind = RawValue::Kind::kString;
-    directory.text = path();
-    std::vector<RawValue>& values = config_.plugins[0].raw.values;
-    std::erase_if(values, [](const RawValue& value) { return value.key == "dir"; });
-    values.push_back(std::move(directory));
-    plugins_.emplace(&config_, recovery.loader, recovery.services);
+      : recovery_(recovery), directories_(ListStoreDirectories(recovery)), swap_(directories_) {}
+
+  std::string Open(uint64_t record_bytes, core::CoreDeps* deps) {
+    if (directories_.empty()) return "the store is damaged, and its plugin has no option `dir` for a copy";
+    std::error_code ignored;  // An interrupted recovery of a release up to 0.7 has left this copy.
+    std::filesystem::remove_all(ResolveStore() + layout::kRecoveringSuffix, ignored);
+    Config config = *recovery_.config;
+    std::erase_if(config.plugins, [](const PluginSection& section) { return section.kind != "storage"; });
+    const absl::Status status = swap_.Begin(EstimateSpaceNeed(config, record_bytes));
+    if (!status.ok()) return std::string(status.message());
+    const std::string error = staged_.emplace(config, directories_, recovery_.loader, recovery_.services).Start();
+    deps->store_plugin = staged_->plugins().store().plugin;
+    deps->store = &staged_->plugins().store().table;
+    return error;
   }
 
-  // One that has not taken the place is of no use, and may have filled the disk.
-  ~StoreCopy() {
-    plugins_.reset();
-    std::error_code ignored;
-    std::filesystem::remove_all(path(), ignored);
-  }
-
-  std::string Open(core::CoreDeps* deps) {
-    std::error_code left_over;  // Of a recovery that was killed.
-    std::filesystem::remove_all(path(), left_over);
-    if (left_over) return path() + " cannot be removed: " + left_over.message();
-    std::vector<ConfigError> errors;
-    plugins_->Load(&errors);
-    if (!errors.empty()) return FormatErrors(config_.file, errors);
-    absl::Status status = plugins_->Create();
-    if (status.ok()) status = plugins_->Start();
-    deps->store_plugin = plugins_->store().plugin;
-    deps->store = &plugins_->store().table;
-    return std::string(status.message());
-  }
-
-  // Both stores are closed. `damaged`: where the old one is then.
-  std::string TakeItsPlace(std::string* damaged) {
-    plugins_->Stop();
-    // First the name that the old one is to have: at no moment does it have that of a left-over, which is removed.
-    *damaged = directory_ + layout::kRecoveredSuffix;
-    for (int count = 2; access(damaged->c_str(), F_OK) == 0; ++count) {  // Of an earlier recovery.
-      *damaged = directory_ + layout::kRecoveredSuffix + "." + std::to_string(count);
-    }
-    if (std::rename(path().c_str(), damaged->c_str()) != 0) {
-      return path() + " cannot be renamed to " + *damaged + ": " + std::strerror(errno);
-    }
-    if (renameat2(AT_FDCWD, damaged->c_str(), AT_FDCWD, directory_.c_str(), RENAME_EXCHANGE) != 0) {
-      return directory_ + " and " + *damaged + " cannot be exchanged: " + std::strerror(errno) +
-             ". The first is the damaged store, and the second is the recovered one. Swap them with mv";
-    }
-    const std::string parent = directory_.substr(0, directory_.find_last_of('/') + 1);
-    return SyncFileOrDirectory(parent.empty() ? "." : parent);
+  // The member's store must be closed. `damaged` receives its new path.
+  std::string Install(std::string* damaged) {
+    staged_.reset();
+    const absl::Status status = swap_.Commit({.command = "keywayctl member recover",
+                                              .keeps_old_files = true,
+                                              .takes_all_files = HasCustomStoreWrapper(*recovery_.config)});
+    if (!status.ok() || swap_.ListKeptPaths().empty()) return std::string(status.message());
+    const std::string kept = swap_.ListKeptPaths().front(), prefix = ResolveStore() + layout::kRecoveredSuffix;
+    *damaged = prefix;
+    for (int count = 2; access(damaged->c_str(), F_OK) == 0; ++count) *damaged = prefix + "." + std::to_string(count);
+    if (std::rename(kept.c_str(), damaged->c_str()) != 0) *damaged = kept;
+    return "";
   }
 
  private:
-  std::string path() const { return directory_ + layout::kRecoveringSuffix; }
+  static std::vector<PluginDirectory> ListStoreDirectories(const Recovery& recovery) {
+    auto directories = ListPluginDirectories(*recovery.config, recovery.plugins->PluginOptions());
+    std::erase_if(directories, [](const PluginDirectory& directory) { return directory.kind != "storage"; });
+    return directories;
+  }
 
-  Config config_;
-  std::string directory_;
-  std::optional<PluginSet> plugins_;
+  // Returns the store's own directory, and not a link to it.
+  std::string ResolveStore() const {
+    std::error_code code;
+    const std::filesystem::path real = std::filesystem::canonical(directories_.front().path, code);
+    return code ? directories_.front().path : real.string();
+  }
+
+  const Recovery& recovery_;
+  const std::vector<PluginDirectory> directories_;
+  DirectorySwap swap_;
+  std::optional<StagedPlugins> staged_;  // It is closed before `swap_` deletes an unused copy.
 };
 
 }  // namespace
@@ -188,8 +150,6 @@ int RecoverAlone(const Recovery& recovery) {
           ". Recover one of the others: they hold acknowledged writes that this member lacks. "
           "If no other member is left, add --force");
     }
-    if (plan.needs_copy) error = WhyNoCopy(StoreDirectory(recovery));
-    if (!error.empty()) return RefuseRecovery(error);
     Say(plan);
     Say("ready", "");
     std::fflush(stdout);
@@ -198,14 +158,14 @@ int RecoverAlone(const Recovery& recovery) {
       if (plan.LosesMost()) return RefuseRecovery(ExplainLossRefusal(plan));
     }
     core::CoreDeps to = recovery.deps;
-    if (plan.needs_copy) error = copy.emplace(recovery).Open(&to);
+    if (plan.needs_copy) error = copy.emplace(recovery).Open(planned->measure_copy(), &to);
     if (!error.empty() || !planned->commit(to, &error)) return RefuseRecovery(error);
     if (recovery.is_export) return ServeExports(recovery.core, to);
   }
   recovery.plugins->Stop();
   if (copy.has_value()) {
     std::string damaged;
-    error = copy->TakeItsPlace(&damaged);
+    error = copy->Install(&damaged);
     if (!error.empty()) return RefuseRecovery(error);
     Say("damaged_store", damaged);
   }

@@ -7,7 +7,8 @@
 // says; anything else, or the end of stdin, leaves everything as it was. `error=` says why it cannot be.
 // A plan with a line `loss_refusal=` needs the line `yes, accept data loss` instead.
 //
-// A damaged store is copied to DIR.recovering, which takes the place of DIR; the old one stays as DIR.recovered.
+// An intact store is changed by the engine's own atomic writes. A damaged store is copied and replaced by a DirectorySwap.
+// The old one stays as DIR.recovered, or as DIR/removed-N if it cannot leave DIR.
 // Whatever lies in a damaged block or page would else be met again by the engine's own merging, and by each snapshot.
 #pragma once
 

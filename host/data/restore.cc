@@ -1,16 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/data/restore.h"
 
-#include <sys/prctl.h>
-
-#include <csignal>
+#include <algorithm>
 #include <cstdio>
+#include <cstdlib>
 #include <string>
 
 #include "absl/strings/str_join.h"
 #include "kernel/base/coding.h"
+#include "host/common/generated_cluster.h"
+#include "host/common/restore_request.h"
 #include "host/system/exit_codes.h"
+#include "host/data/data_plugins.h"
 #include "host/data/recover.h"
+#include "host/data/staged_plugins.h"
+#include "host/data/unused_data.h"
 #include "host/offline/offline.h"
 
 namespace keyway {
@@ -28,34 +32,92 @@ bool ReadItem(std::string* item) {
   return ::fread_unlocked(item->data(), 1, bytes, stdin) == bytes;
 }
 
-}  // namespace
+uint64_t ReadNumberVariable(const char* name) {
+  const char* const text = std::getenv(name);
+  return text == nullptr ? 0 : std::strtoull(text, nullptr, 10);
+}
 
-int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, PluginSet* plugins,
-                  UnusedData* unused, const DataDirectory& directory) {
-  // A restore for [cluster] restore_from ends with its node, or it would disturb the next attempt.
-  if (!config.policy.start.restore_incarnations.empty()) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+// Returns an error text if the restore must not replace what the directories hold.
+std::string CheckMayReplace(const std::vector<PluginDirectory>& directories, UnusedData::Contents contents) {
+  using Contents = UnusedData::Contents;
+  if (ReadNumberVariable(restore_request::kReplaceVariable) != 0) {
+    return directories.size() == 2
+               ? ""
+               : "the [storage] or [log] plugin has no option `dir`, so its data cannot be set aside";
+  }
+  if (contents != Contents::kStore && contents != Contents::kLog) return "";
+  const bool is_store = contents == Contents::kStore;
+  return std::ranges::find(directories, is_store ? "storage" : "log", &PluginDirectory::kind)->path +
+         (is_store ? " is not empty" : " already holds data") +
+         ". Restore into an empty or new directory, or set the data aside with `keywayctl snapshot restore --replace`";
+}
+
+// Writes and closes the new store and log. Returns an error text.
+std::string WriteNewFiles(const Restoration& restoration, const std::vector<PluginDirectory>& directories,
+                          Membership* members, bool* is_interrupted) {
   static char input_buffer[256 << 10];  // With the default size, there would be a system call for every 4 KiB.
   std::setvbuf(stdin, input_buffer, _IOFBF, sizeof input_buffer);
-  Membership members;
-  std::string error;
-  bool is_done = core::Restore(config, deps, ReadItem, &members, &error);
-  // The data is durable now. The mark goes first, because it no longer matches a store that has stopped cleanly.
-  if (is_done) error = unused->EndRestore(/*is_complete=*/true);
-  is_done = is_done && error.empty();
-  plugins->Stop();
-  if (!is_done) {
-    unused->EndRestore(/*is_complete=*/false);
-    directory.UndoFirstStart();
-    return RefuseRecovery(error);
-  }
+  StagedPlugins staged(*restoration.config, directories, restoration.loader, restoration.services);
+  std::string error = staged.Start();
+  if (!error.empty()) return error;
+  const auto read_next = [is_interrupted](std::string* item) {
+    *is_interrupted = !ReadItem(item);
+    return !*is_interrupted && !item->starts_with(restore_request::kCancelItem);
+  };
+  const core::CoreDeps deps = CoreDepsOf(staged.plugins(), *restoration.services);
+  if (core::Restore(restoration.core, deps, read_next, members, &error)) return "";
+  return error.empty() ? "the store or the log failed without a reason" : error;
+}
+
+int ReportRestored(const core::CoreConfig& config, const Membership& members, const DirectorySwap& swap) {
   std::printf("cluster=%s\n", HexId(members.cluster_id()).c_str());
   for (const auto& member : config.initial_members) {
     const Member* const restored = members.FindByName(member.name);
     if (restored == nullptr || restored->is_learner) continue;
     std::printf("voter=%s=%s\n", member.name.c_str(), absl::StrJoin(restored->peer_urls, ",").c_str());
   }
+  for (const std::string& path : swap.ListKeptPaths()) std::printf("kept=%s\n", path.c_str());
   std::puts("done=");
   return std::fflush(stdout) == 0 ? kExitOk : kExitRuntime;
+}
+
+}  // namespace
+
+int RestoreBackup(const Restoration& restoration) {
+  using Contents = UnusedData::Contents;
+  const Config& config = *restoration.config;
+  const std::vector<PluginDirectory> directories = ListPluginDirectories(config, restoration.options);
+  UnusedData unused(config, restoration.options);
+  DirectorySwap swap(directories, config.data_dir);
+  Contents contents = Contents::kStore;
+  std::string error = unused.InspectBeforeRestore(&contents);
+  if (error.empty()) error = CheckMayReplace(directories, contents);
+  if (error.empty()) error = std::string(swap.LockOldFiles().message());
+  if (!error.empty()) return RefuseRecovery(error);
+
+  const SpaceNeed need = EstimateSpaceNeed(config, ReadNumberVariable(restore_request::kBytesVariable));
+  const bool has_data = contents == Contents::kStore || contents == Contents::kLog;
+  // A saved token would override the configured one, which the restored members must share.
+  const SwapPlan plan = {.command = "keywayctl snapshot restore",
+                         .keeps_old_files = contents != Contents::kUnused,
+                         .takes_all_files = has_data,
+                         .sets_token_aside = has_data && !KeepsSavedToken(config.file)};
+  Membership members;
+  bool is_interrupted = false;
+  error = unused.MarkRestore();
+  if (error.empty()) error = std::string(swap.Begin(need).message());
+  if (error.empty()) error = WriteNewFiles(restoration, directories, &members, &is_interrupted);
+  if (error.empty()) error = unused.MarkRestoredFiles();
+  if (error.empty()) error = std::string(swap.Commit(plan).message());
+  if (!error.empty() && !swap.is_committed()) {
+    swap.Abort();
+    // Nobody has seen an error after an interruption, so the mark must keep the member from starting empty.
+    if (!is_interrupted) unused.CancelRestore();
+    return RefuseRecovery(has_data ? error + ". The earlier data is unchanged" : error);
+  }
+  if (error.empty()) restoration.on_installed();
+  if (error.empty()) error = unused.EndRestore();
+  return error.empty() ? ReportRestored(restoration.core, members, swap) : RefuseRecovery(error);
 }
 
 }  // namespace keyway

@@ -3,19 +3,29 @@
 // keywayd --restore, which `keywayctl snapshot restore` and `import` run: a new data directory out of a backup. No port is
 // opened.
 //
-// stdin has the items of host/offline/state_import.h, each behind its length: u32 little-endian. stdout has the lines
-// `cluster=ID`, `voter=NAME=URLS` for each voter, and `done=`, or the line `error=` with the reason.
+// stdin has the items of host/offline/state_import.h, each behind its length: u32 little-endian. The rest of the request is
+// in host/common/restore_request.h. stdout has the lines `cluster=ID`, `voter=NAME=URLS` for each voter, `kept=PATH` for each
+// directory with the earlier data, and `done=`, or the line `error=` with the reason.
 #pragma once
 
-#include "kernel/replica/core_config.h"
-#include "host/data/data_directory.h"
-#include "host/data/unused_data.h"
+#include <functional>
+
 #include "host/plugins/plugin_set.h"
+#include "kernel/replica/core_config.h"
 
 namespace keyway {
 
-// `deps`: store, log, logger and metrics. Stops the plugins. Returns the exit code.
-int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, PluginSet* plugins,
-                  UnusedData* unused, const DataDirectory& directory);
+// The pointers are borrowed.
+struct Restoration {
+  const Config* config;
+  core::CoreConfig core;
+  std::vector<Options> options;  // `options[i]` belongs to `config->plugins[i]`.
+  PluginLoader* loader;
+  NodeServices* services;
+  std::function<void()> on_installed;  // It is called once the new data is in place.
+};
+
+// Builds the new store and log beside the old ones, and swaps them. Returns the exit code.
+int RestoreBackup(const Restoration& restoration);
 
 }  // namespace keyway

@@ -3,9 +3,10 @@
 // UnusedData deletes the files of a store and a log that hold no member's data, so that a failed start or restore does
 // not block the corrected attempt.
 //
-//   DATA_DIR/restoring   Names the directories that a restore found empty, and their lock files. The restore locks the file,
-//                        and deletes it at its end. After a crash the node refuses to start, and the next restore empties
-//                        those directories.
+//   DATA_DIR/restoring   Exists from the start of a restore to its end, so that a node without data refuses to start
+//                        after an interruption. Before its commit, the restore lists the new files there, and a repeated
+//                        restore may replace those. Releases up to 0.7 restored in place. They locked the file, and listed
+//                        the directories that they had found empty, with their lock files.
 //   DATA_DIR/empty-node  Lists the inode, size and time of each file of a node that has not joined a cluster. Any write
 //                        changes that list, so a file that a crash has left behind matches only while the node is empty.
 //
@@ -14,6 +15,8 @@
 #pragma once
 
 #include <chrono>
+#include <cstdint>
+#include <filesystem>
 #include <string>
 #include <vector>
 
@@ -25,17 +28,27 @@ class UnusedData {
  public:
   // `options[i]` belongs to `config.plugins[i]`. Construct it before the plugins start.
   UnusedData(const Config& config, const std::vector<Options>& options);
-  ~UnusedData();
   UnusedData(const UnusedData&) = delete;
   UnusedData& operator=(const UnusedData&) = delete;
 
-  // Returns an error text if a restore is running, or has left a part of a store.
+  // Returns an error text if a restore was interrupted, and the node has no data of its own.
   [[nodiscard]] std::string CheckNoRestore() const;
-  // Deletes what an interrupted restore or an empty node has left. Returns an error text if the store has other files.
-  [[nodiscard]] std::string BeginRestore();
-  // A restore that is not complete is undone, so its plugins must have stopped. Returns an error text if the
-  // mark stays, because the node would then refuse to start.
-  std::string EndRestore(bool is_complete);
+
+  enum class Contents : uint8_t {
+    kNothing,
+    kUnused,  // The files are those of an empty node, or the result of an interrupted restore.
+    kLog,     // The store is empty, but the log is not.
+    kStore,
+  };
+  // Deletes what a restore of a release up to 0.7 has left, and tells what the directories hold.
+  // These four functions return an error text.
+  [[nodiscard]] std::string InspectBeforeRestore(Contents* contents) const;
+  [[nodiscard]] std::string MarkRestore();
+  // Call it when the new files of the DirectorySwap are complete and closed.
+  [[nodiscard]] std::string MarkRestoredFiles() const;
+  [[nodiscard]] std::string EndRestore() const;
+  // Undoes MarkRestore(). The mark of an earlier, interrupted restore stays.
+  void CancelRestore() const;
 
   // Returns whether the store or the log had no files before the plugins started.
   bool was_empty() const { return !empty_paths_.empty() || !missing_paths_.empty(); }
@@ -50,15 +63,19 @@ class UnusedData {
   bool DiscardEmptyNode() const;
 
  private:
-  void NoteEmptyDirectories();
-  std::string DescribeFiles() const;
+  enum class FileScope : uint8_t { kAll, kOfPlugins, kNew };
+
+  std::string DescribeFiles(FileScope scope = FileScope::kAll) const;
+  bool HoldsEmptyNode() const;
+  bool HoldsRestoredFiles() const;
   void WriteEmptyMark(const std::string& files);
 
   const std::string data_dir_, restoring_path_, empty_mark_path_;
   const std::vector<PluginDirectory> directories_;
   bool can_mark_ = true;  // A plugin that owns DATA_DIR itself would refuse the two files.
   std::vector<std::string> empty_paths_, missing_paths_;
-  int restoring_file_ = -1;
+  bool has_created_mark_ = false;
+  std::vector<std::filesystem::path> created_paths_;
   std::string seen_files_, marked_files_;
   std::chrono::steady_clock::time_point next_look_;
 };

@@ -20,7 +20,7 @@ std::optional<PlannedRecovery> PlanRecovery(RecoveryKind kind, const CoreConfig&
   const auto commit = [recovery](const CoreDeps& target, std::string* commit_error) {
     return recovery->Commit({target.store_plugin, target.store}, commit_error);
   };
-  return PlannedRecovery{recovery->plan(), commit};
+  return PlannedRecovery{recovery->plan(), commit, [recovery] { return recovery->MeasureIntactRecords(); }};
 }
 
 bool IsForcePending(const CoreDeps& deps) {

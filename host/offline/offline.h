@@ -61,6 +61,8 @@ struct PlannedRecovery {
   RecoveryPlan plan;
   // Writes the result to `target`: a new, empty store if the plan needs a copy, and otherwise the member's.
   std::function<bool(const CoreDeps& target, std::string* error)> commit;
+  // Reads the store, and returns the size of the records that a copy would hold.
+  std::function<uint64_t()> measure_copy;
 };
 
 // Applies the member's whole log in memory, so that the operator can see the plan before anything is changed.

@@ -380,6 +380,15 @@ void OfflineRecovery::NoteMemberCondition() {
 
 // ---- writing ---------------------------------------------------------------------------------------------
 
+uint64_t OfflineRecovery::MeasureIntactRecords() const {
+  uint64_t bytes = 0;
+  const auto count = [&bytes](std::string_view key, std::string_view value, bool /*is_moved*/) {
+    if (mvcc::OpenSealed(value).is_intact) bytes += key.size() + value.size();
+  };
+  std::string ignored;  // The copy reports a store that cannot be read.
+  return SalvageRecords(parts_.engine->store(), &ignored, count, [](std::string_view) {}) ? bytes : 0;
+}
+
 bool OfflineRecovery::CopyIntactRecords(StoreWriter* writer, std::string* error) {
   StoreBatch batch;
   for (uint32_t table = 0; table < kTableEnd; ++table) batch.Clear(table);

@@ -40,6 +40,7 @@ class OfflineRecovery {
   [[nodiscard]] bool PlanExport(std::string* error);
   [[nodiscard]] bool PlanForcedCluster(std::string* error);
   const RecoveryPlan& plan() const { return plan_; }
+  uint64_t MeasureIntactRecords() const;
   [[nodiscard]] bool Commit(const StorePlugin& target, std::string* error);
   static bool IsForcePending(const StorePlugin& store);
 

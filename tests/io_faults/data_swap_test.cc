@@ -69,14 +69,74 @@ TEST_F(DataFaults, TheDataOfARemovedMemberIsSetAsideWhole) {
   });
 }
 
+TEST_F(DataFaults, ASwapReplacesBothDirectoriesAndTheTokenOrNothing) {
+  WriteText("cluster-token", "old token");
+  const auto replace = [&] {
+    DirectorySwap swap(ListPluginDirectories(config_, options_), root_);
+    if (!swap.Begin({}).ok()) return false;
+    const std::string root = std::getenv("KEYWAY_IO_ROOT");
+    ::unsetenv("KEYWAY_IO_ROOT");
+    for (const std::string kind : {"storage", "log"})
+      WriteText(DirectorySwap::GetNewPath(kind) + "/file", "new " + kind);
+    ::setenv("KEYWAY_IO_ROOT", root.c_str(), 1);
+    return swap.Commit({.command = "test", .keeps_old_files = true, .sets_token_aside = true}).ok();
+  };
+
+  FailEachCall(replace, [&](bool has_succeeded) {
+    EXPECT_FALSE(has_succeeded && HasSyncFailed());
+    EXPECT_EQ(DataSwap(config_, options_).FinishPending(), "");
+    const bool is_new = ReadText(root_ + "/storage/file") == "new storage";
+    EXPECT_TRUE(is_new || !has_succeeded);
+    EXPECT_EQ(ReadText(root_ + "/log/file"), is_new ? "new log" : "old log");
+    EXPECT_EQ(ReadText(root_ + (is_new ? "/storage/removed-1/file" : "/storage/file")), "old store");
+    EXPECT_EQ(ReadText(root_ + (is_new ? "/log/removed-1/file" : "/log/file")), "old log");
+    EXPECT_EQ(ReadText(root_ + (is_new ? "/cluster-token.removed-1" : "/cluster-token")), "old token");
+    EXPECT_EQ(ReadAllFiles().size(), is_new ? 4U : 2U);
+  });
+}
+
+TEST_F(DataFaults, ACommittedSwapWaitsForTheRightLogAndTheRightStore) {
+  WriteText("storage/removed-00/committed", "format 1\ncommand test\ndirectory storage \ndirectory log \n");
+  WriteText("storage/removed-00/new/file", "new store");
+  WriteText("disk/removed-00/ready/file", "new log");
+  std::filesystem::create_directory(root_ + "/storage/removed-00/old");
+  std::filesystem::create_directory(root_ + "/disk/removed-00/old");
+  std::filesystem::rename(root_ + "/disk/file", root_ + "/disk/removed-00/old/file");
+  const std::multiset<std::string> files = ReadAllFiles();
+  const PluginDirectory store = {"storage", root_ + "/storage", ""}, log = {"log", root_ + "/log", ""};
+
+  EXPECT_FALSE(DirectorySwap({store, {"log", root_ + "/other", ""}}).CleanUp().ok());
+  EXPECT_FALSE(DirectorySwap({{"storage", root_ + "/other", ""}, log}).CleanUp().ok());
+  EXPECT_EQ(ReadAllFiles(), files);
+
+  EXPECT_TRUE(DirectorySwap({store, log}).CleanUp().ok());
+  EXPECT_EQ(ReadText(root_ + "/storage/file") + ", " + ReadText(root_ + "/log/file"), "new store, new log");
+}
+
+TEST_F(DataFaults, TheNextStartFinishesARestoreThatRelease07HalfInstalled) {
+  WriteText("storage/file", "new store");
+  WriteText("auto-restored/log/file", "new log");
+
+  EXPECT_EQ(DataSwap(config_, options_).FinishPending(), "");
+
+  EXPECT_EQ(ReadAllFiles(), (std::multiset<std::string>{"new store", "new log"}));
+  EXPECT_EQ(ReadText(root_ + "/log/file"), "new log");
+}
+
+TEST_F(DataFaults, DataThatRelease07SetAsideForARestoreCountsAsEarlierData) {
+  WriteText("disk/removed-0/file", "the WAL of an adopted etcd");
+  EXPECT_FALSE(DataSwap(config_, options_).HasRemovedData());
+  WriteText("storage/removed-1/file", "earlier store");
+  EXPECT_TRUE(DataSwap(config_, options_).HasRemovedData());
+}
+
 TEST_F(DataFaults, NoFailureLetsARestoreReplaceAMember) {
   const std::multiset<std::string> files = ReadAllFiles();
   WriteText("empty-node", "other files");
   const auto is_refused = [&] {
-    UnusedData unused(config_, options_);
-    const std::string fault = unused.BeginRestore();
-    unused.EndRestore(/*is_complete=*/false);
-    return !fault.empty();
+    UnusedData::Contents contents = UnusedData::Contents::kNothing;
+    const std::string fault = UnusedData(config_, options_).InspectBeforeRestore(&contents);
+    return !fault.empty() || contents == UnusedData::Contents::kStore;
   };
 
   FailEachCall(is_refused, [&](bool was_refused) {

@@ -150,8 +150,10 @@ def test_keywayctl_loads_no_engine_of_theirs(node, tmp_path):
 def test_a_rewrite_does_not_work_where_they_have_pointed(node, tmp_path):
     (tmp_path / "roots" / "store").mkdir(parents=True)
     (tmp_path / "to.rewrite").symlink_to(tmp_path / "roots")
+    (tmp_path / "to").mkdir()
+    (tmp_path / "to" / "removed-00").symlink_to(tmp_path / "roots")
 
-    assert "was not created by a rewrite" in refusal(*rewrite(stopped_store(node), tmp_path / "to"))
+    assert "removed-00" in refusal(*rewrite(stopped_store(node), tmp_path / "to"))
     assert (tmp_path / "roots" / "store").exists()
 
 

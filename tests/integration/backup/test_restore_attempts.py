@@ -74,15 +74,15 @@ def test_a_refused_restore_does_not_block_the_next(make_cluster, backup):
     assert int(said.split("Cluster ID: ")[1].split()[0], 16) == node.client.status().header.cluster_id
 
 
-def test_a_killed_restore_does_not_block_the_next(make_cluster, backup):
+def test_a_running_restore_excludes_others_and_its_end_of_input_keeps_the_mark(make_cluster, backup):
     node = make_cluster(1, start=False, tls="0").one
     node.directory.mkdir(parents=True, exist_ok=True)
     node.config_path.write_text(node.config())
     command = [paths.BUILD / "bin/keywayd", "--restore", "--config", node.config_path]
-    with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
-        wait_until("the restore has written files", lambda: len(list(node.data_dir.glob("storage/*"))) > 1)
+    with subprocess.Popen(command, stdin=subprocess.PIPE):
+        wait_until("the restore has written files", lambda: list(node.data_dir.glob("log/*/new/*")))
         assert "is running" in restore(node, backup, code=1)
-        process.kill()
+        assert "is running" in start_and_fail(node, 1)
     assert node.launch().wait_exit() == 1
     assert "Run the restore again" in node.log()
 
@@ -91,6 +91,21 @@ def test_a_killed_restore_does_not_block_the_next(make_cluster, backup):
     assert_restored(node.launch())
     node.stop()
     assert "is not empty" in restore(node, backup, code=1)
+
+
+def test_a_restore_that_release_0_7_left_half_done_is_recognized(make_cluster, backup):
+    node = make_cluster(1, tls="0").one
+    node.stop()
+    mark = ""
+    for name in ("storage", "log"):
+        lock = (node.data_dir / name / "LOCK").stat()
+        mark += f"{node.data_dir.resolve() / name} {lock.st_ino} {lock.st_ctime_ns // 10**9} {lock.st_ctime_ns % 10**9}\n"
+    (node.data_dir / "restoring").write_text(mark)
+    assert "Run the restore again" in start_and_fail(node, 1)
+
+    restore(node, backup)
+
+    assert_restored(node.launch())
 
 
 def test_replace_keeps_the_earlier_data_and_needs_a_stopped_member_and_a_good_backup(make_cluster, backup):
@@ -130,36 +145,26 @@ def test_replace_checks_the_configuration_before_it_moves_anything(make_cluster,
 
     said = restore(node, backup, "--replace", code=1)
 
-    assert "encryption.key_file" in said and "Nothing was changed" in said and "removed-1" not in said
+    assert "master key" in said and "Nothing was changed" in said and "removed-1" not in said
     assert read_files(node.data_dir) == before
 
 
-@pytest.mark.parametrize("failure", ["write fails", "keywayd is killed"])
-def test_replace_puts_the_earlier_data_back_after_a_failure(make_cluster, backup, failure):
+def test_replace_changes_nothing_if_a_write_fails(make_cluster, backup):
     node = make_cluster(1, tls="0", encryption="1").one
     node.client.put(b"newer", b"1")
     node.stop()
     token = node.data_dir / "cluster-token"
     token.write_text("the earlier token")
     before = {name: read_files(node.data_dir / name) for name in ("storage", "log")}
-    if (
-        failure == "keywayd is killed"
-    ):  # The key command ends its parent, and leaves a file as a partial restore does.
-        node.encryption = [
-            f'key_command = ["sh", "-c", "touch {node.data_dir}/storage/partial; kill -9 $PPID"]'
-        ]
-    config = node.directory / "restore.toml"
-    config.write_text(node.config())
 
     with_small_files = ["--ignore-signal=XFSZ", "prlimit", "--fsize=4096", paths.KEYWAYCTL]
-    words = ["snapshot", "restore", backup, "--replace", "--config", config]
+    words = ["snapshot", "restore", backup, "--replace", "--config", node.config_path]
     said = run_keywayctl(*with_small_files, *words, code=1, program="env").stderr
 
-    assert "The earlier data is back in place" in said
+    assert "The earlier data is unchanged" in said
     assert {name: read_files(node.data_dir / name) for name in before} == before
     assert token.read_text() == "the earlier token"
     token.unlink()
-    node.encryption = [f'key_file = "{node.cluster.master_key_file}"']
     node.start()
     assert node.client.get(b"newer").kvs
 
@@ -185,7 +190,7 @@ def test_data_that_is_put_back_after_a_killed_restore_is_kept(make_cluster, back
         shutil.move(node.data_dir / name, tmp_path / name)
     command = [paths.BUILD / "bin/keywayd", "--restore", "--config", node.config_path]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
-        wait_until("the restore has written files", lambda: len(list(node.data_dir.glob("storage/*"))) > 1)
+        wait_until("the restore has written files", lambda: list(node.data_dir.glob("log/*/new/*")))
         process.kill()
     for name in ("storage", "log"):
         for entry in (node.data_dir / name).iterdir():

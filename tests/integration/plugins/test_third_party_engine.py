@@ -81,13 +81,13 @@ def test_defrag_follows_a_change_of_engine(node: Any) -> None:
     )
     node.storage, node.storage_options = "lmdb", [f'dir = "{new}"']
     node.config_path.write_text(node.config())
-    names, inode = set(node.data_dir.iterdir()), new.stat().st_ino
+    names, inode = set(node.data_dir.iterdir()), (new / "data.mdb").stat().st_ino
     assert "--config" in ctl("defrag", "--data-dir", node.data_dir, code=1)
 
     ctl("defrag", "--config", node.config_path)
 
     assert set(node.data_dir.iterdir()) == names
-    assert new.stat().st_ino != inode
+    assert (new / "data.mdb").stat().st_ino != inode
     node.start()
     assert everything(node.client) == expected
 

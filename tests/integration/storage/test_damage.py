@@ -3,7 +3,6 @@
 what is intact, says so, and `keywayctl member recover` ends that state."""
 
 import struct
-import subprocess
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -288,29 +287,6 @@ def test_an_entry_that_needs_a_record_which_is_not_found_does_not_fail_each_reco
     node.start()
     assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
     assert node.client.get(b"k").kvs[0].value == b"1"
-
-
-def test_a_damaged_store_that_is_a_mount_point_is_refused_before_it_is_copied(make_cluster):
-    node = make(make_cluster, 1, "lmdb").one
-    assert node.stop() == 0
-    store = node.data_dir / "storage"
-    assert flip(store, value(100)) > 0
-    inside = ["unshare", "--map-root-user", "--mount", "sh", "-c", f'mount --bind {store} {store} && exec "$@"', "sh"]
-    if subprocess.run([*inside, "true"], capture_output=True).returncode != 0:
-        pytest.skip("nothing can be mounted here")
-    command = [*inside, paths.KEYWAYCTL, "member", "recover", "--config", node.config_path, "--yes"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60 * paths.SLOWNESS)
-    assert done.returncode == 1 and "is a mount point. Move its files" in done.stderr, done.stderr
-    assert not list(node.data_dir.glob("storage.*"))
-
-    (store / "within").mkdir()  # As it says.
-    for file in list(store.glob("*.mdb")):
-        file.rename(store / "within" / file.name)
-    node.storage_options = [f'dir = "{store}/within"']
-    node.config_path.write_text(node.config())
-    subprocess.run(command, check=True, capture_output=True, timeout=60 * paths.SLOWNESS)
-    node.start()
-    assert len(node.client.prefix(b"k/")) == KEYS - 1
 
 
 def test_the_copy_of_a_damaged_store_lies_where_the_store_does(make_cluster):

@@ -1,13 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// defrag --data-dir, --config: the store of a member that is stopped, into no more room than it needs. A copy is made in
-// a work directory, compared, and changes places with the store in one step; then the old one is deleted. Whenever it is killed,
-// the store is whole, and the next run deletes what is left.
-#include <fcntl.h>
-#include <sys/file.h>
+// defrag --data-dir, --config: replaces the store of a stopped member with a compact copy (rewrite.h).
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
@@ -18,9 +15,7 @@
 #include "host/common/installation.h"
 #include "host/common/member_summary.h"
 #include "keyway/key_source.hpp"
-#include "keyway/owner.hpp"
 #include "layout/disk_files.h"
-#include "layout/work_directories.h"
 #include "offline/master_keys.h"
 #include "offline/member_files.h"
 #include "output/output.h"
@@ -66,33 +61,24 @@ std::string CheckLayout(const MemberSummary& member, const fs::path& store) {
 }
 
 std::string Defrag(const MemberSummary& member, const std::string& store, const kw_keys* maybe_keys) {
-  std::string error = BecomeOwnerOf(store);
-  if (!error.empty()) return error;
-  // The copy must be on the store's file system.
-  std::error_code code;
-  const fs::path data = fs::weakly_canonical(member.data_dir, code);
-  const bool is_default = store == data / "storage";
-  const fs::path work = is_default ? data / layout::kDefragDirectory : fs::path(store + layout::kRewriteSuffix);
-  const std::string copy = work / (is_default ? "storage" : layout::kRewriteStore);
-  const auto load = [&](StoreEngine* engine, const std::string& directory) {
-    std::vector<std::string> options = member.store_options;
-    options.push_back("dir=" + directory);
-    return MessageOf(engine->Load(FindPluginDirectory(), member.store_plugin, std::move(options), maybe_keys));
-  };
-  fs::remove_all(work, code);
-  if (!code) fs::create_directory(work, code);
-  if (code) return work.string() + ": " + code.message();
+  std::vector<std::string> options = member.store_options;
+  // The files of a wrapper are unknown, so all files count as the store's.
+  const bool has_wrapper = std::ranges::any_of(options, [](const std::string& one) { return one.starts_with("wrapper."); });
+  options.push_back("dir=" + store);
   StoreEngine from, to;
-  error = load(&from, store);
-  if (error.empty()) error = load(&to, copy);
-  StoreSum sum;
-  if (error.empty()) error = RewriteStore(&from, &to, &sum);
-  if (error.empty() && ::renameat2(AT_FDCWD, copy.c_str(), AT_FDCWD, store.c_str(), RENAME_EXCHANGE) != 0) {
-    error = "cannot replace " + store + " with its copy: " + std::strerror(errno) + ". Use `keywayctl store rewrite`";
+  for (StoreEngine* const engine : {&from, &to}) {
+    const absl::Status status = engine->Load(FindPluginDirectory(), member.store_plugin, options, maybe_keys);
+    if (!status.ok()) return MessageOf(status);
   }
-  ::sync();  // The names, before the old store goes.
-  fs::remove_all(work, code);
-  return error;
+  return DefragmentStore(&from, &to, has_wrapper ? "" : member.store_plugin, member.data_dir);
+}
+
+// Leaves out the data that other commands have set aside.
+uint64_t MeasureStore(const fs::path& store) {
+  uint64_t kept_bytes = 0;
+  for (const fs::path& kept : layout::ListEntries(store, entry_names::kSetAsidePrefix))
+    kept_bytes += layout::MeasureDirectoryBytes(kept);
+  return std::max(layout::MeasureDirectoryBytes(store), kept_bytes) - kept_bytes;
 }
 
 }  // namespace
@@ -107,22 +93,18 @@ int RunOfflineDefrag(const std::string& data_directory, const std::string& confi
   std::error_code code;
   const fs::path store = fs::canonical(member->store_dir, code);
   std::string error = code ? member->store_dir + ": " + code.message() : CheckLayout(*member, store);
+  if (error.empty()) error = FinishInterruptedSwap(member->data_dir, store, member->log_dir);
   if (!error.empty()) return Fail(kError, error);
   const kw_keys* keys = nullptr;
   if (IsEncryptedDirectory(store)) {
     error = GetMasterKeys(&keys);
     if (keys == nullptr) return Fail(kError, error.empty() ? ExplainMissingKey(name) : error);
   }
-  const layout::OpenFile lock(store.parent_path(), O_RDONLY | O_DIRECTORY);
-  if (lock.get() < 0 || ::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
-    return Fail(kError, store.parent_path().string() + ": " +
-                            (lock.get() < 0 ? std::strerror(errno) : "another defrag is running in this directory"));
-  }
-  const uint64_t before = layout::MeasureDirectoryBytes(store);
+  const uint64_t before = MeasureStore(store);
   error = Defrag(*member, store, keys);
   if (error.empty()) {
     PrintExtraLine("Finished defragmenting " + name + ": the store takes " +
-                   ByteSize(layout::MeasureDirectoryBytes(store)) +
+                   ByteSize(MeasureStore(store)) +
                    " instead of " + ByteSize(before));
   }
   return error.empty() ? static_cast<int>(kOk) : Fail(kError, error);

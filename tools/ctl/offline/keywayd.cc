@@ -29,8 +29,12 @@ std::string Keywayd::Start(std::vector<std::string> words) {
   words.insert(words.begin(), "keywayd");
   int down[2], up[2];
   if (::pipe2(down, O_CLOEXEC) != 0 || ::pipe2(up, O_CLOEXEC) != 0) return std::strerror(errno);
-  const int error = SpawnProcess(
-      words, {.program = program, .input = down[0], .output = up[1], .blocked_signals = MakeEmptySignalSet()}, &process_);
+  const SpawnOptions options = {.program = program,
+                                .variables = variables_,
+                                .input = down[0],
+                                .output = up[1],
+                                .blocked_signals = MakeEmptySignalSet()};
+  const int error = SpawnProcess(words, options, &process_);
   ::close(down[0]);
   ::close(up[1]);
   to_ = ::fdopen(down[1], "w");
@@ -82,7 +86,7 @@ std::string Keywayd::ReadUntil(std::string_view end, Said* said) {
     if (name == end || name == "error") return value;
     (*said)[name].push_back(value);
   }
-  return "keywayd exited without a result";
+  return "keywayd exited without a result. Correct any error above, and run the command again";
 }
 
 }  // namespace keyway::ctl

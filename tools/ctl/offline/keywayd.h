@@ -10,6 +10,7 @@
 #include <map>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace keyway::ctl {
@@ -17,7 +18,8 @@ namespace keyway::ctl {
 // keywayd with a pipe each way; what it logs goes where our own errors go.
 class Keywayd {
  public:
-  Keywayd() = default;
+  // Each of `variables` is NAME=VALUE, and is added to its environment.
+  explicit Keywayd(std::vector<std::string> variables = {}) : variables_(std::move(variables)) {}
   ~Keywayd();
   Keywayd(const Keywayd&) = delete;
   Keywayd& operator=(const Keywayd&) = delete;
@@ -44,6 +46,7 @@ class Keywayd {
   static constexpr int kPipeBytes = 1 << 20;
   static constexpr size_t kBufferBytes = 256 << 10;
 
+  const std::vector<std::string> variables_;
   pid_t process_ = 0;
   std::vector<char> buffers_;  // For both streams.
   std::FILE *to_ = nullptr, *from_ = nullptr;

@@ -17,6 +17,7 @@
 #include <thread>
 
 #include "cli/context.h"
+#include "host/common/directory_swap.h"
 #include "host/common/installation.h"
 #include "host/common/member_summary.h"
 #include "output/json.h"
@@ -46,6 +47,7 @@ uint64_t MeasureFilesToCopy(const fs::path& directory) {
   uint64_t bytes = 0;
   std::error_code code;
   for (fs::recursive_directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
+    if (at.depth() == 0 && IsSetAsideName(at->path().filename().string())) at.disable_recursion_pending();
     struct stat status = {};
     if (::stat(at->path().c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;
     bytes += static_cast<uint64_t>(std::min<off_t>(status.st_size, status.st_blocks * 512));
@@ -89,7 +91,9 @@ std::string CopyDirectory(const fs::path& from, const fs::path& to, const OnCopi
   for (fs::recursive_directory_iterator at(from, code), end; !code && error.empty() && at != end;
        at.increment(code)) {
     const fs::path copy = to / at->path().lexically_relative(from);
-    if (at->is_directory()) {
+    if (at.depth() == 0 && IsSetAsideName(at->path().filename().string())) {
+      at.disable_recursion_pending();
+    } else if (at->is_directory()) {
       fs::create_directory(copy, code);
     } else if (at->path().filename() != kLock) {
       error = CopyFile(at->path(), copy, on_copied);
@@ -155,7 +159,13 @@ std::string CheckNotInUse(const std::string& directory) {
   return is_locked ? path.string() + ": locked: another process uses this directory. Stop the node first" : "";
 }
 
+std::string FinishInterruptedSwap(const std::string& data_directory, const std::string& store, const std::string& log) {
+  return MessageOf(DirectorySwap({{"storage", store, ""}, {"log", log, ""}}, data_directory).FinishCommitted());
+}
+
 std::string ConfigOfDirectory(const std::string& directory, std::string* out) {
+  const std::string unfinished = FinishInterruptedSwap(directory, directory + "/storage", directory + "/log");
+  if (!unfinished.empty()) return unfinished;
   std::error_code code;
   const fs::path data = fs::canonical(directory, code);
   std::string sections;
@@ -239,7 +249,7 @@ std::string MemberCopy::ReadConfig(const std::string& data_directory, const std:
   config_ = member->relocatable_text;
   return store_.empty() || log_.empty()
              ? "the [storage] or [log] plugin has no option `dir`, so its files cannot be copied"
-             : "";
+             : FinishInterruptedSwap(member->data_dir, store_, log_);
 }
 
 }  // namespace keyway::ctl

@@ -9,6 +9,8 @@ namespace keyway::ctl {
 
 // Returns an error text if a process holds the lock file of a store's or a log's directory.
 std::string CheckNotInUse(const std::string& directory);
+// Completes a command that was interrupted while it swapped the member's files. `log` may be empty. Returns an error text.
+std::string FinishInterruptedSwap(const std::string& data_directory, const std::string& store, const std::string& log);
 // The configuration of a member whose plugins keep their files where they do by themselves. An error text, or
 // nothing and `out`.
 std::string ConfigOfDirectory(const std::string& directory, std::string* out);

@@ -18,8 +18,10 @@
 #include <set>
 #include <sstream>
 
+#include "absl/strings/str_cat.h"
 #include "backup/read/backup_search.h"
 #include "host/common/base_config.h"
+#include "host/common/directory_swap.h"
 #include "commands.h"
 #include "etcd/auth.pb.h"
 #include "cli/duration_warning.h"
@@ -27,6 +29,7 @@
 #include "host/common/installation.h"
 #include "host/common/member_summary.h"
 #include "host/common/record_limit.h"
+#include "host/common/restore_request.h"
 #include "output/json.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/etcd_wal.hpp"
@@ -115,6 +118,7 @@ class Sender {
     on_progress_("restoring", sent_bytes, sent_bytes);
     if (error.empty() && GetAdoptedIds() != nullptr) error = ForwardInput();
     if (error.empty() && GetAdoptedIds() == nullptr) Send(Item('e'));
+    if (!error.empty()) Send(Item(restore_request::kCancelItem));
     keywayd_->Flush();
     return error;
   }
@@ -349,15 +353,20 @@ std::string CheckWithServer(const RestoreFlags& flags, bool* is_valid) {
   return error;
 }
 
+// Returns the size of the records, or an upper bound that fits on the disk. The exact size takes another pass.
+uint64_t CountRestoredBytes(RestoreRecords* records, const std::string& store) {
+  if (records->CountBytes() <= MeasureFreeBytes(store)) return records->CountBytes();
+  uint64_t bytes = 0;
+  (void)records->Visit([&bytes](const BackupRecord& record) { bytes += record.value.size(); });
+  return bytes;
+}
+
 // `said` receives the new cluster's ID and voters.
 std::string Restore(BackupState* state, const RestoreFlags& flags, const ProgressCallback& on_progress,
                     Keywayd::Said* said) {
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
   if (error.empty()) error = CheckState(flags);
-  bool is_valid = true;
-  if (error.empty() && flags.replaces_data && CanCheckBeforeRestore(flags)) error = CheckWithServer(flags, &is_valid);
-  if (error.empty() && !is_valid) error = "correct the errors in " + flags.config_file + ". Nothing was changed";
   RestoreRecords records(state);
   on_progress("preparing", 0, 0);
   if (error.empty()) error = records.Prepare(store);
@@ -366,21 +375,21 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const Progres
   error = directories.ok() ? TakePlace(store, *directories, flags) : MessageOf(directories.status());
   if (!error.empty()) return error;
   std::signal(SIGPIPE, SIG_IGN);  // It says why it ends.
-  const auto write_data = [&] {
-    std::vector<std::string> words = {"--restore", "--log-level", "error"};
-    Keywayd keywayd;  // Its destructor waits for the process.
-    std::string fault;
-    if (flags.config_file.empty()) {
-      fault = keywayd.StartWith(text, words);
-    } else {
-      if (!flags.data_directory.empty()) words.insert(words.end(), {"--data-dir", flags.data_directory});
-      words.insert(words.end(), {"--config", flags.config_file});
-      fault = keywayd.Start(words);
-    }
-    if (fault.empty()) fault = Sender(&keywayd, on_progress).SendAll(state, &records, flags);
-    return fault.empty() ? keywayd.ReadUntil("done", said) : fault;
-  };
-  return flags.replaces_data ? ReplaceMemberData(*directories, flags, write_data) : write_data();
+  DeleteAbandonedDownloads(store);
+  Keywayd keywayd({absl::StrCat(restore_request::kReplaceVariable, "=", flags.replaces_data ? 1 : 0),
+                   absl::StrCat(restore_request::kBytesVariable, "=", CountRestoredBytes(&records, store))});
+  std::vector<std::string> words = {"--restore", "--log-level", "error"};
+  if (flags.config_file.empty()) {
+    error = keywayd.StartWith(text, words);
+  } else {
+    if (!flags.data_directory.empty()) words.insert(words.end(), {"--data-dir", flags.data_directory});
+    words.insert(words.end(), {"--config", flags.config_file});
+    error = keywayd.Start(words);
+  }
+  if (error.empty()) error = Sender(&keywayd, on_progress).SendAll(state, &records, flags);
+  if (error.empty()) error = keywayd.ReadUntil("done", said);
+  if (error.empty() && flags.replaces_data) ReportKeptData(*directories, (*said)["kept"]);
+  return error;
 }
 
 // Adds the members of the new cluster, so that a restore does not pass over their own backups.
@@ -703,8 +712,8 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
       ->Add("history", &target->history,
             "Use only this history and its ancestors, if several histories fit. `snapshot list` shows the IDs.")
       ->Add("replace", &flags->replaces_data,
-            "Move the stopped member's store and log into their subdirectories removed-N, once the backup is "
-            "verified. Nothing is deleted.")
+            "Restore beside the stopped member's store and log, and then move those into their subdirectories "
+            "removed-N. The disk must hold both. No member's data is deleted.")
       ->Add("dry-run", &flags->is_dry_run, "Verify the backups and show the result, but write nothing.")
       ->Add("initial-memory-map-size", &flags->ignored_map_bytes,
             "Accepted for compatibility with etcdutl. It has no effect.")

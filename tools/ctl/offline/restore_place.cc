@@ -2,18 +2,17 @@
 #include "offline/restore_place.h"
 
 #include <fcntl.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cstdio>
 #include <cstring>
+#include <string_view>
 
-#include "host/common/generated_cluster.h"
+#include "host/common/directory_swap.h"
 #include "host/common/member_summary.h"
 #include "keyway/directory.hpp"
-#include "keyway/entry_names.hpp"
 #include "keyway/owner.hpp"
 #include "keyway/trust.hpp"
 #include "layout/disk_files.h"
@@ -74,70 +73,6 @@ std::string CreateForOwnerOf(const fs::path& model, const fs::path& directory,
   return is_created ? "" : explain(std::strerror(errno));
 }
 
-bool IsDirectoryInUse(const fs::path& directory) {
-  const layout::OpenFile file(directory / entry_names::kLock, O_RDONLY | O_NOFOLLOW);
-  return file.get() < 0 ? errno != ENOENT : ::flock(file.get(), LOCK_SH | LOCK_NB) != 0;
-}
-
-// Durably moves a plugin's files into the subdirectory `name`.
-std::error_code MoveIntoSubdirectory(const fs::path& directory, const std::string& name) {
-  std::error_code code;
-  const std::vector<fs::path> entries = layout::ListPluginEntries(directory, &code);
-  if (!code) fs::create_directory(directory / name, directory, code);
-  for (const fs::path& entry : entries) {
-    if (!code) fs::rename(entry, directory / name / entry.filename(), code);
-  }
-  for (const fs::path& changed : {directory / name, directory}) {
-    if (!code) code.assign(layout::SyncPath(changed, O_DIRECTORY), std::generic_category());
-  }
-  return code;
-}
-
-// Undoes MoveIntoSubdirectory(), even an incomplete one.
-std::error_code MoveOutOfSubdirectory(const fs::path& subdirectory) {
-  std::error_code code;
-  const fs::path directory = subdirectory.parent_path();
-  for (const fs::path& entry : layout::ListEntries(subdirectory, "", &code)) {
-    if (!code) fs::rename(entry, directory / entry.filename(), code);
-  }
-  if (!code) fs::remove(subdirectory, code);
-  if (!code) code.assign(layout::SyncPath(directory, O_DIRECTORY), std::generic_category());
-  return code;
-}
-
-// Moves the earlier data out of the subdirectories `kept`. Returns the sentences that tell the operator where it is.
-std::string PutDataBack(std::vector<std::string> kept) {
-  for (; !kept.empty(); kept.pop_back()) {
-    if (const std::error_code code = MoveOutOfSubdirectory(kept.back())) {
-      return "The earlier data could not be put back: " + code.message() +
-             ". Before you start the member, move the files in " + doctor::Joined(kept, " and ") +
-             " up one level. The files that are already there belong to the same data";
-    }
-  }
-  return "The earlier data is back in place";
-}
-
-// Deletes what a failed restore wrote. All earlier files must have been set aside. Returns an error text.
-std::string DeleteFailedRestore(const MemberDirectories& directories) {
-  if (IsDirectoryInUse(directories.store) || IsDirectoryInUse(directories.log))
-    return "another process uses the directories";
-  for (const fs::path& directory : {directories.store, directories.log}) {
-    std::error_code code;
-    for (const fs::path& entry : layout::ListPluginEntries(directory, &code)) {
-      if (!code) fs::remove_all(entry, code);
-    }
-    if (code) return "cannot clear " + directory.string() + ": " + code.message();
-  }
-  return "";
-}
-
-// Returns an error text. A missing file is no error.
-std::string RenameIfPresent(const std::string& from, const std::string& to) {
-  if (::rename(from.c_str(), to.c_str()) == 0 || errno == ENOENT) return "";
-  const std::string cause = std::strerror(errno);
-  return "cannot rename " + from + " to " + to + ": " + cause;
-}
-
 }  // namespace
 
 absl::StatusOr<MemberDirectories> FindMemberDirectories(const RestoreFlags& flags) {
@@ -194,71 +129,49 @@ absl::StatusOr<std::vector<std::string>> SetDataAside(const MemberDirectories& d
     return absl::FailedPreconditionError(
         "the [storage] or [log] plugin has no option `dir`, so its data cannot be set aside");
   }
-  if (IsDirectoryInUse(store) || IsDirectoryInUse(log)) {
-    return absl::FailedPreconditionError(
-        "the member that uses " + store.string() +
-        " is running, or its files are not readable. Stop all members of the "
-        "cluster first. Nothing was changed");
+  DirectorySwap swap({{"storage", store, ""}, {"log", log, ""}}, data);
+  absl::Status status = swap.CleanUp();
+  if (!status.ok()) return status;
+  std::error_code store_code, log_code;
+  const bool is_empty = layout::ListPluginEntries(store, &store_code).empty() &&
+                        layout::ListPluginEntries(log, &log_code).empty() && !store_code && !log_code;
+  if (is_empty) return std::vector<std::string>();
+  status = swap.LockOldFiles();
+  if (status.ok()) status = swap.Begin({});
+  if (status.ok()) {
+    status = swap.Commit(
+        {.command = "keywayctl migrate restart", .keeps_old_files = true, .takes_all_files = true});
   }
-  std::string name;
-  std::error_code code;
-  for (int number = 1; name.empty() || fs::exists(store / name, code) || fs::exists(log / name, code);
-       ++number)
-    name = std::string(entry_names::kSetAsidePrefix) + std::to_string(number);
-  std::vector<std::string> kept;
-  for (const fs::path& directory : {log, store}) {
-    // A directory that cannot be listed must not count as empty, because a failed restore clears it.
-    if (layout::ListPluginEntries(directory, &code).empty() && !code) continue;
-    code = MoveIntoSubdirectory(directory, name);
-    if (std::error_code ignored; !code || fs::exists(directory / name, ignored))
-      kept.push_back(directory / name);
-    if (code) {
-      return absl::FailedPreconditionError("cannot move the files in " + directory.string() + ": " +
-                                           code.message() + ". " + PutDataBack(kept));
+  if (!status.ok()) return status;
+  return swap.ListKeptPaths();
+}
+
+void DeleteAbandonedDownloads(const fs::path& store) {
+  constexpr std::string_view kPrefix = "keyway-backup-",
+                             kRandomPart = "XXXXXX";  // See TemporaryFile::Make().
+  for (const fs::path& file : layout::ListEntries(store, kPrefix)) {
+    if (file.filename().string().size() == kPrefix.size() + kRandomPart.size()) ::unlink(file.c_str());
+  }
+}
+
+void ReportKeptData(const MemberDirectories& directories, const std::vector<std::string>& kept) {
+  std::vector<std::string> older;
+  for (const fs::path& directory : {directories.store, directories.log}) {
+    for (const fs::path& path : ListKeptDirectories(directory)) {
+      if (kept.empty() || path.filename() != fs::path(kept.front()).filename()) older.push_back(path);
     }
   }
-  return kept;
-}
-
-bool CanCheckBeforeRestore(const RestoreFlags& flags) {
-  if (flags.config_file.empty()) return false;
-  const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
-  return !member.ok() || std::ranges::all_of(member->needed_files, [&](const std::string& file) {
-    std::error_code code;
-    if (!fs::exists(file, code)) return true;
-    return !fs::is_other(file, code) && (::geteuid() != 0 || OwnerCanRead(member->data_dir, file));
-  });
-}
-
-std::string ReplaceMemberData(const MemberDirectories& directories, const RestoreFlags& flags,
-                              const std::function<std::string()>& restore) {
-  const absl::StatusOr<std::vector<std::string>> kept = SetDataAside(directories);
-  if (!kept.ok()) return MessageOf(kept.status());
-  if (kept->empty()) return restore();
+  if (!kept.empty()) {
+    std::fprintf(stderr, "Note: the data that this run has replaced is now in %s.%s\n",
+                 doctor::Joined(kept, " and ").c_str(),
+                 older.empty() ? " It may be the only copy of the writes that the backup lacks." : "");
+  }
+  if (older.empty()) return;
   std::fprintf(
       stderr,
-      "Note: the earlier data is now in %s. It may be the only copy of the writes that the backup lacks.\n",
-      doctor::Joined(*kept, " and ").c_str());
-  // A saved token would override the configured one, which the restored members must share.
-  const std::string token = directories.data / "cluster-token";
-  const std::string old_token = token + "." + fs::path(kept->front()).filename().string();
-  std::error_code code;
-  const bool has_token = !KeepsSavedToken(flags.config_file) && fs::exists(fs::symlink_status(token, code));
-  std::string error = has_token ? RenameIfPresent(token, old_token) : "";
-  if (!error.empty()) return error + ". " + PutDataBack(*kept);
-  if (error = restore(); error.empty()) return "";
-
-  if (const std::string fault = DeleteFailedRestore(directories); !fault.empty()) {
-    error += ". The earlier data could not be put back: " + fault + ". It is in " +
-             doctor::Joined(*kept, " and ") +
-             ". To put it back, stop the member, move everything except removed-N out of " +
-             directories.store.string() + " and " + directories.log.string() +
-             ", and move the earlier files up one level";
-    return has_token ? error + ". Also rename " + old_token + " to " + token : error;
-  }
-  error += ". " + PutDataBack(*kept);
-  const std::string fault = has_token ? RenameIfPresent(old_token, token) : "";
-  return fault.empty() ? error : error + ". Rename its token before you start the member: " + fault;
+      "Note: data that was set aside before is in %s. If you have repeated the restore, the writes that "
+      "the backup lacks are there. Each removed-N directory may be the only copy of some writes.\n",
+      doctor::Joined(older, ", ").c_str());
 }
 
 }  // namespace keyway::ctl

@@ -4,7 +4,6 @@
 #pragma once
 
 #include <filesystem>
-#include <functional>
 #include <string>
 #include <vector>
 
@@ -28,13 +27,10 @@ std::string TakePlace(std::filesystem::path store, const MemberDirectories& dire
 // Moves a stopped member's store and log into subdirectories that it ignores, and returns their paths.
 absl::StatusOr<std::vector<std::string>> SetDataAside(const MemberDirectories& directories);
 
-// Returns whether `keywayd --check-config` can read the member's key and plugins as a restore does. It would drain a pipe, and
-// it acts as the data's owner even if the restore stays root.
-bool CanCheckBeforeRestore(const RestoreFlags& flags);
+// Deletes the downloads that an interrupted restore has left in the store's directory.
+void DeleteAbandonedDownloads(const std::filesystem::path& store);
 
-// Does the work of --replace: sets the data aside, prints where it is, and calls `restore`. If that fails, this function deletes
-// what it wrote and puts the earlier data back. `restore` must leave no process behind. Both return an error text.
-std::string ReplaceMemberData(const MemberDirectories& directories, const RestoreFlags& flags,
-                              const std::function<std::string()>& restore);
+// Tells the operator where the earlier data is. A restore has just moved it to `kept`, which may be empty.
+void ReportKeptData(const MemberDirectories& directories, const std::vector<std::string>& kept);
 
 }  // namespace keyway::ctl

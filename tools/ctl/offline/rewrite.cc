@@ -1,24 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "offline/rewrite.h"
 
-#include <fcntl.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <cerrno>
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
 #include <functional>
 #include <vector>
 
+#include "cli/context.h"
+#include "host/common/directory_swap.h"
 #include "keyway/crc32c.h"
 #include "keyway/formats.h"
 #include "keyway/owner.hpp"
 #include "keyway/slice.hpp"
 #include "layout/disk_files.h"
 #include "layout/work_directories.h"
+#include "offline/member_files.h"
 #include "offline/store_size.h"
 #include "output/progress.h"
 
@@ -32,100 +32,30 @@ constexpr size_t kBatchOps = 1 << 18;
 // The index checkpoint (kernel/state/store_format.h), which a member rebuilds from its records.
 constexpr uint32_t kCheckpointTable = 6;
 
-std::string ErrnoText(const std::string& path, const char* call) {
-  return path + ": " + call + ": " + std::strerror(errno);
+constexpr char kRewriteCommand[] = "keywayctl store rewrite";
+
+// A store on a volume of root belongs to the owner of its files.
+std::string BecomeOwnerOfStore(const std::string& store) {
+  const DataOwner owner = FindDataOwner(store, {store});
+  return BecomeOwnerOf(owner.path.empty() ? store : owner.path);
 }
 
-std::string SyncPath(const std::string& path) {
-  const int number = layout::SyncPath(path, 0);
-  return number == 0 ? "" : path + ": fsync: " + std::strerror(number);
-}
-
-// The files of the copy, their directories, and the directory that holds it.
-std::string SyncTree(const std::string& root) {
-  std::error_code code;
-  for (const auto& entry : fs::recursive_directory_iterator(root, code)) {
-    if (const std::string error = SyncPath(entry.path()); !error.empty()) return error;
-  }
-  if (code) return root + ": " + code.message();
-  return SyncPath(root);
-}
-
-std::string ParentOf(const std::string& path) {
-  const fs::path parent = fs::path(path).parent_path();
-  return parent.empty() ? "." : parent.string();
-}
-
-// The directory DIR.rewrite, locked, and emptied of what an earlier run left.
-class WorkDirectory {
- public:
-  explicit WorkDirectory(const std::string& destination)
-      : path_(destination + layout::kRewriteSuffix) {}
-  ~WorkDirectory() {
-    if (lock_ < 0) return;
-    std::error_code ignored;
-    fs::remove_all(path_, ignored);
-    ::close(lock_);
-  }
-  std::string Open() {
-    ::umask(077);  // Not each engine chooses the mode of its files.
-    const bool is_new = ::mkdir(path_.c_str(), 0700) == 0;
-    if (!is_new && errno != EEXIST) {
-      return ErrnoText(path_, "mkdir") + " (as user " + std::to_string(::geteuid()) + ")";
-    }
-    struct stat info;
-    if (::lstat(path_.c_str(), &info) != 0) return ErrnoText(path_, "lstat");
-    // On a volume that forces an owner or a mode, even a new directory is not private.
-    const bool is_private = info.st_uid == ::geteuid() && (info.st_mode & 022) == 0;
-    if (!S_ISDIR(info.st_mode) || (!is_new && !is_private)) {
-      return path_ +
-             ": the rewrite needs this path as its work directory, but it was not created by a rewrite of "
-             "this user. Remove it";
-    }
-    const std::string lock = path_ + "/LOCK";
-    lock_ = ::open(lock.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (lock_ < 0) return ErrnoText(lock, "open");
-    if (::flock(lock_, LOCK_EX | LOCK_NB) != 0) {
-      ::close(lock_);
-      lock_ = -1;
-      return path_ + ": another rewrite is running in this directory";
-    }
-    std::error_code code;
-    fs::remove_all(store(), code);
-    return code ? store() + ": " + code.message() : "";
-  }
-  std::string store() const { return path_ + "/" + layout::kRewriteStore; }
-
- private:
-  const std::string path_;
-  int lock_ = -1;
-};
-
-// Nothing can be renamed to it, though it is an empty directory. What is bound into the same file system has its device, and
-// the root of a Btrfs subvolume is no mount point.
-bool IsMountPoint(const std::string& directory) {
-  struct statx here = {}, above = {};
-  const bool is_known = ::statx(AT_FDCWD, directory.c_str(), 0, 0, &here) == 0 &&
-                        ::statx(AT_FDCWD, (directory + "/..").c_str(), 0, 0, &above) == 0;
-  return is_known && ((here.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0 ||
-                      here.stx_dev_major != above.stx_dev_major || here.stx_dev_minor != above.stx_dev_minor);
+// Deletes the work directory of an interrupted command of a release up to 0.7, if this user has created it.
+void DeleteOldWorkDirectory(const fs::path& path) {
+  struct stat status = {};
+  if (::lstat(path.c_str(), &status) != 0 || !S_ISDIR(status.st_mode) || status.st_uid != ::geteuid()) return;
+  std::error_code ignored;
+  if (CheckNotInUse(path).empty()) fs::remove_all(path, ignored);
 }
 
 std::string CheckPlaces(const std::string& from, const std::string& to) {
   std::error_code code;
   if (!fs::is_directory(from, code)) return from + ": no such directory";
-  if (fs::is_empty(from, code)) return from + ": an empty directory, not a store";
+  if (layout::ListPluginEntries(from, &code).empty() && !code) return from + ": an empty directory, not a store";
   if (fs::is_symlink(to, code)) return to + ": a link whose target does not exist";  // Others are resolved.
   if (fs::exists(to, code) && !fs::is_directory(to, code)) return to + ": not a directory";
-  if (IsMountPoint(to)) {
-    return to +
-           ": a file system is mounted here, so the copy cannot be renamed to it. Specify a subdirectory";
-  }
-  if (fs::is_directory(to, code) && !fs::is_empty(to, code)) {
-    return to + ": not empty. Specify a directory that is empty or does not exist";
-  }
-  if (!fs::is_directory(ParentOf(to), code)) return ParentOf(to) + ": no such directory";
-  return "";
+  const fs::path parent = fs::absolute(to, code).parent_path();
+  return fs::is_directory(parent, code) ? "" : parent.string() + ": no such directory";
 }
 
 // Returns why the index checkpoint cannot be copied, or an empty text.
@@ -179,8 +109,7 @@ std::string CheckStoreFormat(StoreEngine* engine) {
   return error;
 }
 
-std::string Copy(StoreEngine* from, StoreEngine* to, Progress* progress, StoreSum* sum) {
-  const uint64_t total_bytes = EstimateStoreBytes(from->table(), from->plugin());
+std::string Copy(StoreEngine* from, StoreEngine* to, uint64_t total_bytes, Progress* progress, StoreSum* sum) {
   progress->Report("copying", 0, total_bytes);
   // The bytes of a batch; slices are made when it is complete.
   struct Item {
@@ -240,6 +169,39 @@ std::string Verify(StoreEngine* engine, const StoreSum& expected, Progress* prog
   return "";
 }
 
+// Builds the copy in `swap`, whose directory is `destination`, verifies it and installs it.
+std::string CopyAndInstall(StoreEngine* from, StoreEngine* to, const std::string& destination, DirectorySwap* swap,
+                           const SwapPlan& plan, StoreSum* out) {
+  ::umask(077);  // Not each engine chooses the mode of its files.
+  Progress progress;
+  progress.Report("opening");
+  std::string error = from->Start();  // Refused while a node uses it.
+  if (error.empty()) error = CheckStoreFormat(from);
+  if (!error.empty()) return error;
+  out->checkpoint_damage = CheckIndexCheckpoint(from);
+  const uint64_t total_bytes = EstimateStoreBytes(from->table(), from->plugin());
+  // The estimate comes from samples, so it is lowered.
+  error = MessageOf(swap->Begin({.bytes = total_bytes / 10 * 9,
+                                 .is_certain = to->id() == "storage-lmdb" || to->id() == "encryption around storage-lmdb"}));
+  if (!error.empty()) return error;
+  to->set_data_directory(DirectorySwap::GetNewPath(destination));
+  error = to->Start();
+  if (error.empty()) error = Copy(from, to, total_bytes, &progress, out);
+  if (error.empty() && out->Total().pairs == 0) error = from->data_directory() + ": the store is empty";
+  to->Stop();
+  if (error.empty()) error = to->Start();  // What is on the disk counts.
+  if (error.empty()) error = Verify(to, *out, &progress);
+  to->Stop();
+  from->Stop();
+  if (error.empty()) error = MessageOf(swap->Commit(plan));
+  progress.Hide();
+  if (error.empty() && !out->checkpoint_damage.empty()) {
+    std::fprintf(stderr, "Note: the damaged index checkpoint was left out, and the member will rebuild it: %s\n",
+                 out->checkpoint_damage.c_str());
+  }
+  return error;
+}
+
 }  // namespace
 
 void TableSum::Add(kw_slice key, kw_slice value) {
@@ -263,40 +225,37 @@ TableSum StoreSum::Total() const {
 std::string RewriteStore(StoreEngine* from, StoreEngine* to, StoreSum* out) {
   std::string destination = to->data_directory();
   while (destination.size() > 1 && destination.back() == '/') destination.pop_back();
-  // The copy is made beside what a link leads to, and takes that one's place.
   std::error_code code;
   if (fs::exists(destination, code)) destination = fs::canonical(destination, code);
   if (code) return to->data_directory() + ": " + code.message();
   std::string error = CheckPlaces(from->data_directory(), destination);
-  if (error.empty()) error = BecomeOwnerOf(from->data_directory());
+  if (error.empty()) error = BecomeOwnerOfStore(from->data_directory());
+  DirectorySwap swap({{"storage", destination, ""}});
+  if (error.empty()) error = MessageOf(swap.FinishCommitted());
   if (!error.empty()) return error;
-  Progress progress;
-  progress.Report("opening");
-  error = from->Start();  // Refused while a node uses it.
-  if (error.empty()) error = CheckStoreFormat(from);
-  if (!error.empty()) return error;
-  out->checkpoint_damage = CheckIndexCheckpoint(from);
-  WorkDirectory work(destination);
-  error = work.Open();
-  if (!error.empty()) return error;
-  to->set_data_directory(work.store());
-  error = to->Start();
-  if (error.empty()) error = Copy(from, to, &progress, out);
-  if (error.empty() && out->Total().pairs == 0) error = from->data_directory() + ": the store is empty";
-  to->Stop();
-  if (error.empty()) error = to->Start();  // What is on the disk counts.
-  if (error.empty()) error = Verify(to, *out, &progress);
-  to->Stop();
-  from->Stop();
-  if (error.empty()) error = SyncTree(work.store());
-  if (!error.empty()) return error;
-  if (std::rename(work.store().c_str(), destination.c_str()) != 0) return ErrnoText(destination, "rename");
-  progress.Hide();
-  if (!out->checkpoint_damage.empty()) {
-    std::fprintf(stderr, "Note: the damaged index checkpoint was left out, and the member will rebuild it: %s\n",
-                 out->checkpoint_damage.c_str());
+  // No member has used the copy of an interrupted run, but the source may have changed since then.
+  const bool is_repeated = swap.finished_command() == kRewriteCommand;
+  if (!is_repeated && (!layout::ListPluginEntries(destination, &code).empty() || code)) {
+    return destination + ": " + (code ? code.message() : "not empty") + ". Specify a directory that is empty or does not exist";
   }
-  return SyncPath(ParentOf(destination));
+  if (::access(destination.c_str(), W_OK) != 0) ::rmdir(destination.c_str());  // Root may have created it.
+  DeleteOldWorkDirectory(destination + layout::kRewriteSuffix);
+  return CopyAndInstall(from, to, destination, &swap, {.command = kRewriteCommand, .keeps_old_files = !is_repeated}, out);
+}
+
+std::string DefragmentStore(StoreEngine* from, StoreEngine* to, const std::string& plugin,
+                            const std::string& data_directory) {
+  const std::string store = from->data_directory();
+  std::string error = CheckPlaces(store, store);
+  if (error.empty()) error = BecomeOwnerOfStore(store);
+  if (!error.empty()) return error;
+  DeleteOldWorkDirectory(store + layout::kRewriteSuffix);
+  std::error_code ignored;
+  if (fs::equivalent(store, data_directory + "/storage", ignored))
+    DeleteOldWorkDirectory(fs::path(data_directory) / layout::kDefragDirectory);
+  DirectorySwap swap({{"storage", store, plugin}});
+  StoreSum sum;
+  return CopyAndInstall(from, to, store, &swap, {.command = "keywayctl defrag"}, &sum);
 }
 
 }  // namespace keyway::ctl

@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Copies a store into another engine, offline.
+// Copies a store into another engine, or into new files of the same one, offline.
 //
-// The copy is made in DIR.rewrite/store and takes its name DIR only when it was synced, opened again and
-// found equal; DIR.rewrite/LOCK is held meanwhile. So a rewrite that is killed leaves DIR as it was, and
-// the next one clears what it left.
+// A DirectorySwap installs the copy once it was opened again and found equal.
 #pragma once
 
 #include <cstdint>
@@ -33,5 +31,9 @@ struct StoreSum {
 // Runs with both engines loaded and not started. It shows its progress. An error text,
 // or nothing and `out`.
 std::string RewriteStore(StoreEngine* from, StoreEngine* to, StoreSum* out);
+// Replaces the files of `from` with such a copy. `to` has the same options. `plugin` names the engine whose files are
+// deleted, and an empty one stands for all files. Returns an error text.
+std::string DefragmentStore(StoreEngine* from, StoreEngine* to, const std::string& plugin,
+                            const std::string& data_directory);
 
 }  // namespace keyway::ctl

@@ -7,6 +7,7 @@
 #include "host/common/installation.h"
 #include "keyway/key_source.hpp"
 #include "offline/master_keys.h"
+#include "offline/member_files.h"
 #include "output/output.h"
 #include "offline/rewrite.h"
 
@@ -25,6 +26,7 @@ int RunRewrite(const Context& context, const RewriteFlags& flags) {
   const kw_keys* keys = nullptr;
   std::string error = GetMasterKeys(&keys);
   if (error.empty()) error = MessageOf(from.Load(directory, flags.from_plugin, flags.from, keys));
+  if (error.empty()) error = FinishInterruptedSwap("", from.data_directory(), "");
   if (error.empty() && keys == nullptr && IsEncryptedDirectory(from.data_directory())) {
     error = ExplainMissingKey(from.data_directory());
   }

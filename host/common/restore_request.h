@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The parts of keywayctl's request to `keywayd --restore` that concern the files. host/data/restore.h has the protocol.
+#pragma once
+
+namespace keyway::restore_request {
+
+// These environment variables hold numbers: 1 for --replace, and the size of the backup's records.
+inline constexpr char kReplaceVariable[] = "KEYWAY_INTERNAL_RESTORE_REPLACES";
+inline constexpr char kBytesVariable[] = "KEYWAY_INTERNAL_RESTORE_BYTES";
+// keywayctl sends an item of this kind if it cannot read the backup. An input that just ends means that it was killed.
+inline constexpr char kCancelItem = 'x';
+
+}  // namespace keyway::restore_request
