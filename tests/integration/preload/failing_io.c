@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * To be preloaded or linked: numbers the I/O calls on files below KEYWAY_IO_ROOT, and lets those from KEYWAY_IO_FIRST to KEYWAY_IO_LAST
- * fail with EIO. All processes append their calls to the file KEYWAY_IO_LOG, in lines of one length, so its size is the counter. */
+ * fail with EIO. All processes append their calls to the file KEYWAY_IO_LOG, in lines of one length, so its size is the counter.
+ *
+ * With KEYWAY_IO_KILL, only the calls that change or sync a file count, and a signal takes the place of the failure. The command
+ * must lead its own session. tests/harness/file_kills.py has the values. */
 #undef _FORTIFY_SOURCE
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -9,6 +12,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,11 +24,34 @@
 
 enum { kLineBytes = 64 };
 
+static int IsListed(const char* call, const char* names) {
+  char word[32];
+  snprintf(word, sizeof word, " %s ", call);
+  return strstr(names, word) != NULL;
+}
+
+static int IsCounted(const char* call) {
+  if (getenv("KEYWAY_IO_KILL") != NULL) return !IsListed(call, " stat fstat opendir readdir read pread ");
+  return !IsListed(call, " link symlink rmdir unlinkat pwritev ");
+}
+
+static void SendSignal(const char* victim) {
+  const pid_t leader = getsid(0);
+  if (strcmp(victim, "terminal") == 0) kill(-leader, SIGHUP);
+  if (strcmp(victim, "leader") == 0) kill(leader, SIGKILL);
+  if (strcmp(victim, "all") == 0) kill(-leader, SIGKILL);
+  if (strcmp(victim, "all") == 0 || strcmp(victim, "caller") == 0) kill(getpid(), SIGKILL);
+}
+
+/* Opening a file for reading changes nothing, so a kill there would repeat the kill at the next change. */
+static int SkipsOpen(int is_creating) { return !is_creating && getenv("KEYWAY_IO_KILL") != NULL; }
+
 /* `path` is absolute, or relative to the descriptor `at`. It is empty for a call on that descriptor itself. */
 static int MustFail(const char* call, int at, const char* path) {
-  char link[32], base[PATH_MAX] = "", whole[2 * PATH_MAX], line[kLineBytes + 1];
-  snprintf(link, sizeof link, "/proc/self/fd/%d", at);
-  if (path[0] != '/' && (at < 0 || readlink(link, base, sizeof base - 1) < 0)) return 0;
+  char descriptor[32], base[PATH_MAX] = "", whole[2 * PATH_MAX], line[kLineBytes + 1];
+  if (!IsCounted(call)) return 0;
+  snprintf(descriptor, sizeof descriptor, "/proc/self/fd/%d", at);
+  if (path[0] != '/' && (at < 0 || readlink(descriptor, base, sizeof base - 1) < 0)) return 0;
   snprintf(whole, sizeof whole, "%s%s%s", base, base[0] != '\0' && path[0] != '\0' ? "/" : "", path);
   const char* root = getenv("KEYWAY_IO_ROOT");
   if (root == NULL || strncmp(whole, root, strlen(root)) != 0) return 0;
@@ -36,18 +63,24 @@ static int MustFail(const char* call, int at, const char* path) {
   const long number = lseek(log, 0, SEEK_CUR) / kLineBytes;
   close(log);
   if (number < atol(getenv("KEYWAY_IO_FIRST")) || number > atol(getenv("KEYWAY_IO_LAST"))) return 0;
+  const char* victim = getenv("KEYWAY_IO_KILL");
+  if (victim != NULL) {
+    SendSignal(victim);
+    return 0;
+  }
   errno = EIO;
   return 1;
 }
 
-#define CALL(name, at, path, failure, ...) \
-  (MustFail(#name, at, path) ? (failure) : ((__typeof__(&(name)))dlsym(RTLD_NEXT, #name))(__VA_ARGS__))
+#define NEXT(name, ...) ((__typeof__(&(name)))dlsym(RTLD_NEXT, #name))(__VA_ARGS__)
+#define CALL(name, at, path, failure, ...) (MustFail(#name, at, path) ? (failure) : NEXT(name, __VA_ARGS__))
 
 int open(const char* path, int flags, ...) {
   va_list rest;
   va_start(rest, flags);
   const mode_t mode = va_arg(rest, mode_t);
   va_end(rest);
+  if (SkipsOpen(flags & O_CREAT)) return NEXT(open, path, flags, mode);
   return CALL(open, -1, path, -1, path, flags, mode);
 }
 
@@ -60,6 +93,7 @@ int openat(int at, const char* path, int flags, ...) {
   va_start(rest, flags);
   const mode_t mode = va_arg(rest, mode_t);
   va_end(rest);
+  if (SkipsOpen(flags & O_CREAT)) return NEXT(openat, at, path, flags, mode);
   return CALL(openat, at, path, -1, at, path, flags, mode);
 }
 
@@ -77,13 +111,21 @@ int fstat(int file, struct stat* out) {
   return fstatat(file, "", out, AT_EMPTY_PATH);
 }
 
-FILE* fopen(const char* path, const char* mode) { return CALL(fopen, -1, path, NULL, path, mode); }
-FILE* fopen64(const char* path, const char* mode) { return CALL(fopen64, -1, path, NULL, path, mode); }
+FILE* fopen(const char* path, const char* mode) {
+  return SkipsOpen(mode[0] != 'r') ? NEXT(fopen, path, mode) : CALL(fopen, -1, path, NULL, path, mode);
+}
+FILE* fopen64(const char* path, const char* mode) {
+  return SkipsOpen(mode[0] != 'r') ? NEXT(fopen64, path, mode) : CALL(fopen64, -1, path, NULL, path, mode);
+}
 DIR* opendir(const char* path) { return CALL(opendir, -1, path, NULL, path); }
 struct dirent* readdir(DIR* directory) { return CALL(readdir, dirfd(directory), "", NULL, directory); }
 int mkdir(const char* path, mode_t mode) { return CALL(mkdir, -1, path, -1, path, mode); }
 int rename(const char* from, const char* to) { return CALL(rename, -1, to, -1, from, to); }
 int unlink(const char* path) { return CALL(unlink, -1, path, -1, path); }
+int unlinkat(int at, const char* path, int flags) { return CALL(unlinkat, at, path, -1, at, path, flags); }
+int rmdir(const char* path) { return CALL(rmdir, -1, path, -1, path); }
+int link(const char* from, const char* to) { return CALL(link, -1, to, -1, from, to); }
+int symlink(const char* target, const char* path) { return CALL(symlink, -1, path, -1, target, path); }
 int remove(const char* path) { return CALL(remove, -1, path, -1, path); }
 int fsync(int file) { return CALL(fsync, file, "", -1, file); }
 int fdatasync(int file) { return CALL(fdatasync, file, "", -1, file); }
@@ -104,4 +146,7 @@ ssize_t pwrite(int file, const void* data, size_t size, off_t at) {
 }
 ssize_t writev(int file, const struct iovec* parts, int count) {
   return CALL(writev, file, "", -1, file, parts, count);
+}
+ssize_t pwritev(int file, const struct iovec* parts, int count, off_t at) {
+  return CALL(pwritev, file, "", -1, file, parts, count, at);
 }

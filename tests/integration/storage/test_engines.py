@@ -9,7 +9,7 @@ import pytest
 
 from harness import loadgen, paths
 from harness.client import rpc
-from harness.cluster import DIE_WITH_PARENT, add_member, promote_member, start_together, wait_until
+from harness.cluster import add_member, promote_member, start_together, wait_until
 from harness.loadgen import Writers, under_way, verify
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -196,40 +196,6 @@ def test_node_refuses_the_directory_of_another_engine(node):
     node.storage = own
     node.start()
     assert len(node.client.prefix(b"k/")) == 50
-
-
-def test_killed_rewrite_leaves_nothing_that_looks_whole(node):
-    loadgen.run(
-        node.endpoint,
-        *["--order", "sequential", "--prefix", "bulk/", "-c", "8", "-m", "8"],
-        *["--value-size", "8000", "--count", "5000"],
-    )
-    # It waits for the engine. Else the last of them may be in the log alone, if a batch is being written at the stop.
-    node.client.hash_kv()
-    assert node.stop() == 0
-    source, target = node.storage, OTHER[node.storage]
-    new = node.data_dir / "new"
-    work = pathlib.Path(f"{new}.rewrite")
-    # The kills come while the new store is created, while it is written, and just before it gets its name.
-    store = work / "store"
-    tables = [store / "db" / f"{number:06}.sst" for number in range(50)]
-    for calls, count, files in (
-        ("fsync", 1, [work]),
-        ("fdatasync", 6, [store / "data.mdb"]) if target == "lmdb" else ("fdatasync", 1, tables),
-        ("?rename,?renameat,renameat2", 1, [store]),
-    ):
-        killer = ["strace", "-f", "-o", "/dev/null", "-e", f"inject={calls}:signal=KILL:when={count}"]
-        killer += [f"-P{file}" for file in files]
-        command = rewrite_command(source, store_directory(node), target, new)
-        done = subprocess.run(DIE_WITH_PARENT + killer + command, capture_output=True, timeout=180)
-        assert done.returncode == -9, (calls, done.stderr)
-        assert store.exists() and not new.exists()
-
-    assert json.loads(rewrite(source, store_directory(node), target, new, "-w", "json"))["pairs"] > 5000
-    assert not work.exists()
-    node.storage, node.storage_options = target, [f'dir = "{new}"']
-    node.start()
-    assert len(node.client.prefix(b"bulk/")) == 5000
 
 
 def test_rewrite_of_a_damaged_store_fails_and_names_the_file(make_cluster):

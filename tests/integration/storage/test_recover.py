@@ -4,18 +4,16 @@
 import json
 import os
 import pty
-import random
 import re
 import shutil
 import subprocess
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from harness import paths
 from harness.client import grpc, rpc
-from harness.cluster import DIE_WITH_PARENT, wait_settled, wait_until
+from harness.cluster import wait_settled, wait_until
 from harness.ctl import ctl
 from harness.doctor import wait_for_doctor
 from harness.loadgen import Writers, under_way, verify
@@ -165,39 +163,6 @@ def test_of_several_members_the_latest_entry_counts_and_not_the_revision(make_cl
     exported = ctl("export", latest.directory / "full.db", "--data-dir", latest.data_dir)
     for one in (exported, ctl("member", "recover", "--dry-run", "--data-dir", latest.data_dir)):
         assert re.search(r"last entry: term \d+, index \d+", one)[0] in said
-
-
-@pytest.mark.disk  # The kills interrupt real fsyncs.
-@pytest.mark.slow
-def test_a_recovery_may_be_killed_at_any_time(make_cluster):
-    """And be repeated, also after it was done. Of two members each has all that was acknowledged."""
-    cluster = make_cluster(2, log_options=['segment_bytes = "1MiB"'])
-    last = cluster.followers()[0]
-    writers = Writers([last], "killed")
-    under_way(last)
-    for node in cluster:
-        node.kill()
-    acknowledged = writers.stop()
-    randomness = random.Random(4)
-    command = [paths.KEYWAYD, "--config", last.config_path, "--recover", "--log-level", "error"]
-    for _ in range(12):
-        process = subprocess.Popen(
-            DIE_WITH_PARENT + list(map(str, command)), stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=last.directory
-        )
-        while not process.stdout.readline().startswith(b"ready="):
-            assert process.poll() is None
-        process.stdin.write(b"yes\n")
-        process.stdin.flush()
-        time.sleep(randomness.random() * 0.02)
-        process.kill()
-        process.wait()
-    recover(last)
-    recover(last)
-    last.start()
-    verify(last.client.prefix(b"killed/"), acknowledged)
-    last.kill()
-    last.start()
-    verify(last.client.prefix(b"killed/"), acknowledged)
 
 
 def test_a_single_node_changes_its_url_and_goes_on(make_cluster):
