@@ -86,7 +86,8 @@ absl::Status DeleteEntry(const fs::path& path) {
 void GiveToOwnerOf(const fs::path& model, const fs::path& path) {
   struct stat owner = {};
   if (::geteuid() != 0 || ::stat(model.c_str(), &owner) != 0 || owner.st_uid == 0) return;
-  if (::lchown(path.c_str(), owner.st_uid, owner.st_gid) != 0) return;  // Some volumes force an owner.
+  // Some volumes force an owner.
+  if (::fchownat(AT_FDCWD, path.c_str(), owner.st_uid, owner.st_gid, AT_SYMLINK_NOFOLLOW) != 0) return;
 }
 
 absl::Status CreateWorkDirectory(const fs::path& path) {

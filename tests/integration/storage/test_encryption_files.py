@@ -53,16 +53,25 @@ def test_old_data_in_clear_text_stops_the_start(make_node):
 
 
 @pytest.mark.parametrize("mode", ["off", "encrypt"])
-def test_a_member_starts_empty_beside_data_that_was_set_aside_on_another_disk(make_node, mode):
+def test_the_plugins_leave_data_alone_that_was_set_aside_on_another_disk(make_node, mode):
     node, _ = make_node(mode, check="off")
     for name in ("storage", "log"):
         shutil.move(node.data_dir / name, node.directory / name)
         (node.data_dir / name).symlink_to(node.directory / name)
     (node.data_dir / "set-aside").write_text("removed-1")
-    assert restart(node) == []
-    assert node.stop() == 0
+    assert "does not bootstrap another cluster" in start_and_fail(node, 1)
     before = fingerprint(node.directory / "storage/removed-1")
     assert before
+    # A member that joins would get a new store beside that data. This one is alone, and needs a bootstrap without it.
+    moves = [(node.directory / name / "removed-1", node.directory / f"kept-{name}") for name in ("storage", "log")]
+    for inside, outside in moves:
+        inside.rename(outside)
+    assert restart(node) == []
+    assert node.stop() == 0
+    for inside, outside in moves:
+        outside.rename(inside)
+    assert restart(node) == []
+    assert node.stop() == 0
     if mode == "encrypt":
         for next_mode in ("decrypt", "encrypt"):
             set_mode(node, next_mode)
