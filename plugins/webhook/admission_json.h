@@ -21,6 +21,7 @@ struct AdmissionResult {
   std::string reason, policy_version;
   uint64_t cache_ns_max = UINT64_MAX;
   std::vector<Grant> grants;
+  std::shared_ptr<const TokenOwner> maybe_owner;  // The result of a token has the same fields, and this one.
 };
 AdmissionResult ParseAdmissionResult(const nlohmann::json& result);
 

@@ -126,6 +126,10 @@ DecisionCache::Entry* DecisionCache::FindEntry(const std::string& key) {
 void DecisionCache::StoreEntry(const std::string& key, Entry entry) {
   constexpr size_t kNodeBytes = 96;  // The hash table's node and the allocator's headers.
   entry.bytes = kNodeBytes + sizeof entry + key.size() + entry.decision.reason.size();
+  if (const TokenOwner* const owner = entry.decision.maybe_owner.get(); owner != nullptr) {
+    entry.bytes += sizeof *owner + owner->name.size();
+    for (const std::string& group : owner->groups) entry.bytes += sizeof(std::string) + group.size();
+  }
   for (const TimedGrant& each : entry.grants) entry.bytes += sizeof each + each.grant.prefix.size();
   for (Generation* const generation : {&young_, &old_}) {
     if (const auto node = generation->entries.extract(key); !node.empty())

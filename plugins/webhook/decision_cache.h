@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The service's recent admission decisions. A decision answers the identical question of the same caller. It may also carry
+// The service's recent decisions. A decision answers the identical question of the same caller. It may also carry
 // grants, which answer all of that caller's questions about the keys under a prefix.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
@@ -19,8 +20,8 @@ namespace keyway::webhook {
 
 // Everything that the service learns about a request. The views are borrowed.
 struct Question {
-  const std::string& caller;  // The result of EncodeCaller().
-  std::string_view operation;
+  const std::string& caller;  // The result of EncodeCaller(), or the address that has sent a token.
+  std::string_view operation;  // For a token, its digest.
   std::span<const kw_key_access> accesses;
 };
 
@@ -32,10 +33,19 @@ struct Grant {
   uint32_t verbs = 0;  // One bit for each KW_VERB_.
 };
 
+// The service's statement about a token.
+struct TokenOwner {
+  bool is_unknown = false;
+  std::string name;
+  std::vector<std::string> groups;
+  uint64_t expires_ns = UINT64_MAX;  // Of the token.
+};
+
 struct Decision {
   bool is_allowed = false;
   std::string reason;
   uint64_t expires_ns = 0;
+  std::shared_ptr<const TokenOwner> maybe_owner;  // Every decision about a token has one.
 };
 
 // The class has no lock of its own.

@@ -12,38 +12,47 @@
 namespace keyway::webhook {
 namespace {
 
-// The host lowers this to session_lifetime_max. The bound only prevents an overflow.
+// The host limits a session further. This bound only prevents an overflow.
 constexpr double kSessionSecondsMax = 1e9;
 
-int32_t FailField(kw_error* error, std::string_view field, std::string_view expected) {
-  return Fail(error, KW_UNAVAILABLE, "the webhook service's result is invalid: \"", field, "\" must be ",
-              expected);
+int32_t FailInvalidResult(kw_error* error, std::string_view reason) {
+  return Fail(error, KW_UNAVAILABLE, "the webhook service's result is invalid: ", reason);
 }
 
-// An absent field reads as null, which is also how Go encodes an empty list.
-int32_t ReadLoginIdentity(nlohmann::json* result, kw_login_result* out, kw_error* error) {
-  const nlohmann::json& name = (*result)["name"];
-  const nlohmann::json& groups = (*result)["groups"];
-  const nlohmann::json& seconds = (*result)["lifetime_seconds"];
-  const auto is_string = [](const nlohmann::json& value) { return value.is_string(); };
-  if (!name.is_null() && !name.is_string()) return FailField(error, "name", "a string");
-  if (!groups.is_null() && (!groups.is_array() || !std::all_of(groups.begin(), groups.end(), is_string))) {
-    return FailField(error, "groups", "an array of strings");
-  }
-  if (!seconds.is_null() && (!seconds.is_number() || seconds.get<double>() < 0)) {
-    return FailField(error, "lifetime_seconds", "a number that is not negative");
-  }
-  if (name.is_string()) out->name->write(out->name->self, Slice(name.get_ref<const std::string&>()));
-  for (const nlohmann::json& group : groups) {
-    out->groups->write(out->groups->self, Slice(group.get_ref<const std::string&>()));
-  }
-  if (seconds.is_number()) {
-    out->lifetime_ns = static_cast<uint64_t>(std::min(seconds.get<double>(), kSessionSecondsMax) * 1e9);
-  }
+int32_t ReadLoginIdentity(const nlohmann::json& result, kw_login_result* out, kw_error* error) {
+  ServiceIdentity identity;
+  const std::string reason = ParseIdentity(result, &identity);
+  if (!reason.empty()) return FailInvalidResult(error, reason);
+  if (identity.name.has_value()) out->name->write(out->name->self, Slice(*identity.name));
+  for (const std::string& group : identity.groups) out->groups->write(out->groups->self, Slice(group));
+  out->lifetime_ns = identity.lifetime_ns;
   return KW_OK;
 }
 
 }  // namespace
+
+std::string ParseIdentity(const nlohmann::json& result, ServiceIdentity* out) {
+  // An absent field reads as null, which is also how Go encodes an empty list.
+  const nlohmann::json absent;
+  const auto find = [&](const char* key) { return result.contains(key) ? &result[key] : &absent; };
+  const nlohmann::json& name = *find("name");
+  const nlohmann::json& groups = *find("groups");
+  const nlohmann::json& seconds = *find("lifetime_seconds");
+  const auto is_string = [](const nlohmann::json& value) { return value.is_string(); };
+  if (!name.is_null() && !name.is_string()) return "\"name\" must be a string";
+  if (!groups.is_null() && (!groups.is_array() || !std::all_of(groups.begin(), groups.end(), is_string))) {
+    return "\"groups\" must be an array of strings";
+  }
+  if (!seconds.is_null() && (!seconds.is_number() || seconds.get<double>() < 0)) {
+    return "\"lifetime_seconds\" must be a number that is not negative";
+  }
+  if (name.is_string()) out->name = name.get<std::string>();
+  for (const nlohmann::json& group : groups) out->groups.push_back(group.get<std::string>());
+  if (seconds.is_number()) {
+    out->lifetime_ns = static_cast<uint64_t>(std::min(seconds.get<double>(), kSessionSecondsMax) * 1e9);
+  }
+  return "";
+}
 
 int32_t ForwardLogin(ServiceClient* client, const kw_login& login, kw_login_result* out, kw_error* error) {
   const std::string password(View(login.password));
@@ -62,8 +71,10 @@ int32_t ForwardLogin(ServiceClient* client, const kw_login& login, kw_login_resu
   }
   if (reply.code != KW_OK) return Fail(error, reply.code, std::string_view(reply.error));
   nlohmann::json& result = reply.result;
-  if (!result.is_object() || !result["allow"].is_boolean()) return FailField(error, "allow", "true or false");
-  if (result["allow"].get<bool>()) return ReadLoginIdentity(&result, out, error);
+  if (!result.is_object() || !result["allow"].is_boolean()) {
+    return FailInvalidResult(error, "\"allow\" must be true or false");
+  }
+  if (result["allow"].get<bool>()) return ReadLoginIdentity(result, out, error);
   std::string reason = "the webhook service refused the login";
   if (result["reason"].is_string()) {
     const auto& given = result["reason"].get_ref<const std::string&>();

@@ -74,7 +74,7 @@ ServiceOptions ReadServiceOptions(const ConfigReader& config) {
   return options;
 }
 
-AdmissionOptions ReadAdmissionOptions(const ConfigReader& config) {
+DecisionOptions ReadDecisionOptions(const ConfigReader& config) {
   constexpr uint64_t kNsPerMs = 1'000'000;
   const ServiceOptions service = ReadServiceOptions(config);
   return {.cache_ttl_ns = static_cast<uint64_t>(config.Int("cache_ttl", 10'000)) * kNsPerMs,
