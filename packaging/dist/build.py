@@ -30,7 +30,7 @@ def refuse_missing_tools(spec):
         is_there["zstd"] = shutil.which("zstd")
     if "deb" in spec.dist.formats:
         is_there["dpkg"] = shutil.which("dpkg-deb")
-    if spec.checks.conformance != "off":
+    if any(plugin.choose_conformance(spec.checks) != "off" for plugin in spec.plugins):
         is_there["keyway-dev"] = (tree.PREFIX / "bin/keyway-plugin-test").exists()
     if missing := [package for package in is_there if not is_there[package]]:
         raise Refused(f"this build needs the Debian package {' and '.join(missing)}: install it")
@@ -85,8 +85,8 @@ def verify(spec, root, about, plugins):
         passed, skipped = passed + tried, skipped + untried
     else:
         skipped.append("a start of the programs, because [checks] smoke is false")
-    if untested := [plugin["id"] for plugin in plugins if plugin["verdict"] == "checked"]:
-        skipped.append(f"the conformance of {', '.join(untested)}")
+    for reason, names in spec.unchecked.items():
+        skipped.append(f"the conformance of {', '.join(names)}, because {reason}")
     for name, found in spec.crates.items():
         if found and name not in spec.origins:
             skipped.append(f"all crates of {name} and their licenses: give its sources with path instead of file")

@@ -25,6 +25,10 @@ class Plugin:
     rev: str = ""
     url: str = ""
     subdirectory: str = ""
+    conformance: str = ""  # Empty: that of [checks].
+
+    def choose_conformance(self, checks: "Checks") -> str:
+        return self.conformance or checks.conformance
 
 
 @dataclasses.dataclass
@@ -45,7 +49,7 @@ class Dist:
 
 @dataclasses.dataclass
 class Checks:
-    conformance: str = "quick"  # or "off" or "full"
+    conformance: str = "quick"  # or "off" or "full". The default for each plugin.
     time_limit: int = 60  # Seconds that one test of a plugin may take.
     smoke: bool | str = True  # Or the configuration of a single node that is tried instead.
 
@@ -132,6 +136,7 @@ class Spec:
         self.schemas = {}  # The options of each plugin, as `plugin inspect --load` lists them. tree.compose() fills it.
         self.origins = {}  # What the lock records of each plugin that sources.build_all() has built.
         self.crates = {}  # The crates in each third-party plugin. sources.build_all() and tree.compose() fill it.
+        self.unchecked = {}  # For each reason, the plugins or tests that were not checked. tree.compose() fills it.
         self.is_complete = self.dist.formats == ["complete.tar.gz"]
         for key in ("programs", "libraries"):  # They become the names of files in the distribution.
             if paths := [name for name in getattr(self.dist, key) if "/" in name]:

@@ -88,7 +88,8 @@ def find_plugin(spec, plugin, home):
 
 
 def check_plugin(plugin, file, manifest, checks, engines=()):
-    """The verdict for the lock."""
+    """Returns the verdict for the lock, and a reason for each part of the plugin that was not checked."""
+    conformance = plugin.choose_conformance(checks)
     has_placeholders = not plugin.file and not plugin.options and plugin.id in PLACEHOLDERS
     given = PLACEHOLDERS[plugin.id] if has_placeholders else list(plugin.options)
     if not plugin.file and (default := TEST_OPTIONS.get(plugin.id)):
@@ -100,9 +101,12 @@ def check_plugin(plugin, file, manifest, checks, engines=()):
         wrong = re.findall("^wrong *(.*)", done.stdout, re.MULTILINE)
         lines = [f"plugin {plugin.id}: {file}", *wrong, done.stderr.strip()]
         raise Refused(advise_for_dist_toml("\n  ".join(lines).rstrip()))
-    # A checker is what the others are tested with.
-    if checks.conformance == "off" or has_placeholders or "keyway.checker/1" in manifest["provides"]:
-        return "checked"
+    if conformance == "off":
+        return "checked", {plugin.id: 'conformance is "off"'}
+    if has_placeholders:
+        return "checked", {plugin.id: "the tests need options in [[plugin]]"}
+    if "keyway.checker/1" in manifest["provides"]:
+        return "checked", {plugin.id: "it is the checker that the tests use"}
     # What is random is the same each time, so that a build can be repeated.
     command = ["plugin", "test", file.absolute(), "--json", "--seed=1",
                f"--time-limit={checks.time_limit}", *options]  # fmt: skip
@@ -112,7 +116,7 @@ def check_plugin(plugin, file, manifest, checks, engines=()):
                 command += [f"--inner={pathlib.Path(inner_file).absolute()}"]
                 command += [f"--inner-option={option}" for option in inner.options]
                 break
-    if checks.conformance == "quick":
+    if conformance == "quick":
         command += [f"--only={pattern}" for pattern in QUICK]
     done = keywayctl(*command)
     try:
@@ -121,12 +125,15 @@ def check_plugin(plugin, file, manifest, checks, engines=()):
         raise Refused(f"plugin {plugin.id}: `keywayctl plugin test` printed no results: {done.stderr}") from None
     wrong = [f"{test['name']}: {test['verdict']}: {test['reason']}" for test in tests
              if test["verdict"] not in ("passed", "skipped")]  # fmt: skip
-    if wrong:
+    if done.returncode != 0:
         raise Refused(
             f"plugin {plugin.id} fails {len(wrong)} of {len(tests)} tests; `keywayctl plugin test` on its "
-            "library shows the details:\n  " + advise_for_dist_toml("\n  ".join(wrong))
+            "library shows the details:\n  " + advise_for_dist_toml("\n  ".join(wrong)) + "\n"
+            'To ship it untested, set conformance = "off" in its [[plugin]]'
         )
-    return f"{checks.conformance}: {sum(test['verdict'] == 'passed' for test in tests)} tests passed"
+    unchecked = {f"{plugin.id} in {test['name']}": test["reason"] for test in tests
+                 if test["verdict"] == "not checked"}  # fmt: skip
+    return f"{conformance}: {sum(test['verdict'] == 'passed' for test in tests)} tests passed", unchecked
 
 
 def check_glibc(root, wanted):
@@ -202,7 +209,9 @@ def compose(spec, root):
     found = [(plugin, *find_plugin(spec, plugin, home)) for plugin in spec.plugins]
     engines = [one for one in found if "keyway.inner/1" not in one[2]["needs"]]
     for plugin, file, manifest in found:
-        verdict = check_plugin(plugin, file, manifest, spec.checks, engines)
+        verdict, unchecked = check_plugin(plugin, file, manifest, spec.checks, engines)
+        for name, reason in unchecked.items():
+            spec.unchecked.setdefault(reason, []).append(name)
         described = inspect_plugin(file, "--load")["plugins"]
         spec.schemas[plugin.id] = next(one["options"] for one in described if one["id"] == plugin.id)
         keys = ("id", "version", "abi", "license", "stability", "provides", "needs")
