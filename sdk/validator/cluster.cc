@@ -10,6 +10,7 @@
 #include "keyway/files.hpp"
 #include "keyway/keys.h"
 #include "kv_store_workload.h"
+#include "runner.h"
 #include "subject.h"
 #include "test_cluster.h"
 
@@ -66,8 +67,10 @@ class Cluster : public ::testing::Test {
     }
     std::erase_if(flags.options,
                   [](const std::string& option) { return option.starts_with("dir="); });  // Each has its own.
-    section_ = FindClusterSection(Provider(nullptr).provides[0]);
-    is_volatile_ = section_ == "[storage]" && (ProbeStore(Provider(nullptr)).caps & KW_KV_CAP_VOLATILE) != 0;
+    Manifest manifest;  // The probe must come before this process loads the library.
+    ASSERT_EQ(ReadManifest(flags.file, &manifest), "");
+    section_ = FindClusterSection(manifest.provides[0]);
+    is_volatile_ = section_ == "[storage]" && (ProbeStore().caps & KW_KV_CAP_VOLATILE) != 0;
   }
 
   // The short log makes a member depend on its store, and soon need a snapshot.

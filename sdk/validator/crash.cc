@@ -14,6 +14,7 @@
 #include <new>
 
 #include "host.h"
+#include "subject.h"
 
 namespace keyway::validator {
 namespace {
@@ -29,10 +30,14 @@ uint64_t RunUntilPowerCut(const std::string& directory, uint64_t from, uint64_t 
       ReportProgress();
     });
   });
+  bool has_seen_sync = false;
   for (uint64_t events_left = 1 + (*random)() % 3; events_left != 0;) {
-    if (process.RunToNextEvent() == nullptr) return 0;
+    const IoEvent* const event = process.RunToNextEvent();
+    if (event == nullptr) return 0;
+    has_seen_sync |= event->kind <= IoEvent::kSyncAll;
     if (process.progress().durable >= until) --events_left;
   }
+  if (!has_seen_sync) EndWithoutDurabilityCheck();
   const DiskImage image = disk.MakeImage((*random)() % 2 == 0 ? Loss::kAllUnsynced : Loss::kUnsyncedData, random);
   process.Kill();
   WriteImage(image, directory);
@@ -45,7 +50,7 @@ SteppedProcess::SteppedProcess(const std::string& directory, SimulatedDisk* disk
                                const std::function<std::string(WorkProgress*)>& work)
     : disk_(*disk),
       shared_(new (::mmap(nullptr, sizeof(Shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0)) Shared),
-      child_(::fork()) {
+      child_(ForkBeforeLoading()) {
   if (child_ != 0) {
     disk_.BeginStart();
     rlimit files = {};  // The simulated disk keeps every file open.
@@ -133,7 +138,7 @@ uint64_t RunUntilCrash(End end, const std::string& directory, uint64_t from, uin
   if (end == End::kPowerCut) return RunUntilPowerCut(directory, from, until, random, work);
   int ends[2];
   if (::pipe(ends) != 0) return 0;
-  const pid_t child = ::fork();
+  const pid_t child = ForkBeforeLoading();
   if (child == 0) {
     ::close(ends[0]);
     const std::string fault = work([&](uint64_t number) {

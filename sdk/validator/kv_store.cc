@@ -61,7 +61,7 @@ PROMISE(KvStore, WritesTheLargestBatch, "write: accepts up to 131072 ops") {
 }
 
 PROMISE(KvStore, HoldsLargeValues, "value_bytes_max: at least 4 MiB, and values of the declared size fit") {
-  ASSERT_GE(ProbeStore(engine()).value_bytes_max, 4u << 20);
+  ASSERT_GE(ProbeStore().value_bytes_max, 4u << 20);
   const std::vector<BatchPlan> cycle = {{kAppend, 2, (4 << 20) - 1}, {kAppend, 1, kKernelValueBytesMax}};
   ExpectWorkloadPasses({.cycle = cycle, .batch_count = 2, .period = 2, .reclaims_until = 0});
 }
@@ -116,7 +116,7 @@ PROMISE(KvStore, ReadersSeeWholeBatchesWhileItWrites,
 }
 
 PROMISE(KvStore, KeepsEverythingOverAStop, "stop: a clean stop also preserves unsynced writes") {
-  if ((ProbeStore(engine()).caps & KW_KV_CAP_VOLATILE) != 0) GTEST_SKIP() << "the engine is volatile";
+  if ((ProbeStore().caps & KW_KV_CAP_VOLATILE) != 0) GTEST_SKIP() << "the engine is volatile";
   ExpectWorkloadPasses({.batch_count = 12, .period = 2, .reclaims_until = 0, .sync_interval = 5});
 }
 
@@ -136,7 +136,7 @@ PROMISE(KvStore, LeavesItsLockFile,
 }
 
 PROMISE(KvStore, BeginsEmptyWhenItIsVolatile, "VOLATILE: each start() begins empty") {
-  if ((ProbeStore(engine()).caps & KW_KV_CAP_VOLATILE) == 0) GTEST_SKIP() << "the engine is not volatile";
+  if ((ProbeStore().caps & KW_KV_CAP_VOLATILE) == 0) GTEST_SKIP() << "the engine is not volatile";
   for (int start = 0; start < 2; ++start) ExpectWorkloadPasses({.batch_count = 5});
 }
 
@@ -145,6 +145,7 @@ PROMISE(KvStore, LeavesNoThreadBehind, "stop: returns after every thread of the 
   const std::jthread first([](std::stop_token stop) {
     while (!stop.stop_requested()) std::this_thread::sleep_for(std::chrono::milliseconds(10));
   });
+  engine();  // A thread that the library starts when it is loaded belongs to no instance.
   const size_t before = CountEntries("/proc/self/task");
   for (int round = 0; round < 3; ++round) {
     ASSERT_EQ(Open(), KW_OK) << store_.error.text;
@@ -183,7 +184,7 @@ PROMISE(KvStore, MakesACopyThatCanBeOpened, "checkpoint: writes a usable copy in
 }
 
 PROMISE(KvStore, GivesDiskSpaceBack, "reclaim: returns unused disk space to the file system") {
-  if ((ProbeStore(engine()).caps & KW_KV_CAP_RECLAIM) == 0) GTEST_SKIP() << "the engine does not support reclaim";
+  if ((ProbeStore().caps & KW_KV_CAP_RECLAIM) == 0) GTEST_SKIP() << "the engine does not support reclaim";
   ExpectWorkloadPasses({.cycle = {{kAppend, 10, 1 << 20}, {kKeepNewest, 2}}, .batch_count = 2});
   if (HasFailure()) return;
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;

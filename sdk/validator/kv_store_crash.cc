@@ -87,7 +87,7 @@ PROMISE(KvStorePowerCut, NeverSplitsABatchOfManyOps,
 
 PROMISE(KvStorePowerCut, NeverSplitsABatchOfManyBytes,
         "write: after a crash, a batch is whole or absent, however many bytes it has") {
-  const uint64_t bytes = std::clamp<uint64_t>(ProbeStore(engine()).value_bytes_max, 4 << 20, kKernelValueBytesMax);
+  const uint64_t bytes = std::clamp<uint64_t>(ProbeStore().value_bytes_max, 4 << 20, kKernelValueBytesMax);
   const std::vector<BatchPlan> cycle = {{}, {kAppend, kKernelValueBytesMax / bytes, bytes}};
   RunWithFaults({.cycle = cycle, .batch_count = 2}, {.looks_for_splits = true});
 }

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Tests keyway.kv-store/1 against a failing disk: changed bytes, unreadable blocks and failed syncs.
+#include <sys/mman.h>
+
 #include <atomic>
 #include <cerrno>
 #include <filesystem>
 #include <fstream>
+#include <new>
 
 #include "kv_store_faults.h"
 #include "kv_store_workload.h"
@@ -45,7 +48,7 @@ std::vector<DamagePlace> ChooseDamagePlaces(const std::string& directory, std::m
   return places;
 }
 
-// This process never opens a store itself, because a fork would lose the engine's threads.
+// Only the children of this process load the engine: see ForkBeforeLoading().
 class KvStoreDamage : public DurableKvStore {
  protected:
   // A small store still lies in an engine's log, and a large one in its merged files. `trial` runs in a child, on a copy
@@ -132,9 +135,7 @@ class KvStoreDamage : public DurableKvStore {
 PROMISE(KvStoreDamage, ReportsChangedBytes,
         "a read that meets damage returns DATA_LOSS; an engine without checksums declares "
         "KW_KV_CAP_NO_CHECKSUMS") {
-  uint32_t caps = ProbeStore(engine()).caps;
-  if (const kw_descriptor* const inner = MaybeWrapped(KW_KV_STORE)) caps |= ProbeStore(*inner).caps;
-  if ((caps & KW_KV_CAP_NO_CHECKSUMS) != 0) {
+  if (((ProbeStore().caps | ProbeWrappedStore().caps) & KW_KV_CAP_NO_CHECKSUMS) != 0) {
     GTEST_SKIP()
         << "the engine declares KW_KV_CAP_NO_CHECKSUMS, so only the kernel's checksums detect changed bytes";
   }
@@ -153,16 +154,26 @@ PROMISE(
     KvStoreDamage, ReportsUnreadableBlocks,
     "a read that fails with EIO is an error, never an absent key, the end of a range or the end of a log") {
   if (!kHasIoHooks) GTEST_SKIP() << "a sanitizer build cannot make reads fail";
+  void* const shared = ::mmap(nullptr, sizeof(uint64_t), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+  ASSERT_NE(shared, MAP_FAILED);
+  auto* const failed_reads = new (shared) std::atomic<uint64_t>(0);  // The children count in it.
   RunTrials([&](const DamagePlace& place) {
     static std::atomic<bool> is_unreadable = false;
-    const auto fail_read = [place](const IoEvent& event) {
+    const auto fail_read = [place, failed_reads](const IoEvent& event) {
       const bool covers_place = is_unreadable && event.kind == IoEvent::kRead &&
                                 event.begin <= place.offset && place.offset < event.end;
-      return covers_place && std::string_view(event.path).ends_with("/" + place.file) ? EIO : 0;
+      if (!covers_place || !std::string_view(event.path).ends_with("/" + place.file)) return 0;
+      ++*failed_reads;
+      return EIO;
     };
     InstallIoHook(directory_, fail_read, /*reports_all=*/true);
     UseDamagedStore([](bool is_damaged) { is_unreadable = is_damaged; });
   });
+  if (HasFailure() || IsSkipped()) return;
+  if (*failed_reads == 0) {
+    EndWithoutCheck("no read failed: the engine reads its files through mmap, stdio or raw system calls");
+  }
+  Tell("note", std::to_string(*failed_reads) + " reads failed");
 }
 
 PROMISE(KvStoreDamage, ReportsAFailedSync,

@@ -18,6 +18,8 @@ class FaultInjector {
     disk_.emplace(directory_);
     while (RunUntilNextCrash() && !::testing::Test::HasFailure()) {
     }
+    if (::testing::Test::HasFailure()) return;
+    if (!has_seen_sync_ || (plan_.injects_errors && !has_failed_sync_)) EndWithoutDurabilityCheck();
     Tell("note", std::to_string(image_count_) + " crash states checked in " + std::to_string(durable_) +
                      " batches, with " + std::to_string(crash_count_) + " crashes and " +
                      std::to_string(error_count_) + " I/O errors; the engine removed or replaced " +
@@ -30,8 +32,8 @@ class FaultInjector {
     process_.emplace(directory_, &*disk_, plan_.injects_errors, [&](WorkProgress* progress) {
       progress->durable = durable_;
       progress->begun = begun_;
-      const StoreFault fault =
-          RunWorkload(engine_, directory_, history_, {.progress = progress, .on_synced = ReportProgress});
+      const StoreFault fault = RunWorkload(Provider(KW_KV_STORE), directory_, history_,
+                                           {.progress = progress, .on_synced = ReportProgress});
       return fault.code != KW_OK && progress->has_injected_error ? "" : fault.text;
     });
     const WorkProgress& progress = process_->progress();
@@ -40,8 +42,12 @@ class FaultInjector {
       durable_ = progress.durable;
       begun_ = progress.begun;
       if (event == nullptr) break;
-      if (event->kind <= IoEvent::kSyncAll) synced_files_.insert(RemoveDigits(event->path));
+      if (event->kind <= IoEvent::kSyncAll) {
+        synced_files_.insert(RemoveDigits(event->path));
+        has_seen_sync_ = true;
+      }
       if (durable_ == 0 || progress.unsynced_writes > 1) continue;  // The kernel syncs after every write.
+      if (!has_seen_sync_) return false;  // Every crash state would be empty, whatever the engine did.
       if (IsWorthChecking(*event)) CheckMoment(*event);
       if (::testing::Test::HasFailure()) return false;
       if (progress.phase == WorkProgress::kStarting) continue;
@@ -97,6 +103,7 @@ class FaultInjector {
     for (uint64_t* const earlier : short_write_counts_) *earlier = error == kShortWrite ? 2 : 1;
     last_error_ = error;
     ++error_count_;
+    has_failed_sync_ |= event.kind <= IoEvent::kSyncAll;
     follows_fault_ = true;
     return true;
   }
@@ -179,7 +186,7 @@ class FaultInjector {
       InstallIoHook(place, [](const IoEvent&) { return 0; });
       uint64_t state = 0;
       const StoreFault fault = CatchFault([&] {
-        RequireOk("start", store.Open(engine_, {{"dir", place}}), store.error);
+        RequireOk("start", store.Open(Provider(KW_KV_STORE), {{"dir", place}}), store.error);
         CheckedView view(&store, history_, durable_);
         state = view.FindState(begun_, [&] { view.CheckTables(); });
       });
@@ -198,7 +205,6 @@ class FaultInjector {
 
   const StoreHistory& history_;
   const FaultPlan plan_;
-  const kw_descriptor& engine_ = Provider(KW_KV_STORE);
   const std::string directory_ = Scratch() + "/store";
   std::mt19937_64 random_{static_cast<uint64_t>(flags.seed)};
   std::optional<SimulatedDisk> disk_;
@@ -206,7 +212,7 @@ class FaultInjector {
   uint64_t durable_ = 0, begun_ = 0;
   std::map<std::string, uint64_t> moment_counts_;
   std::set<std::string> synced_files_;  // Since the previous batch.
-  bool follows_rename_ = false;
+  bool follows_rename_ = false, has_seen_sync_ = false, has_failed_sync_ = false;
   int last_error_ = 0;
   std::vector<uint64_t*> short_write_counts_;          // Into moment_counts_.
   bool follows_fault_ = false;                         // No sync has returned since the last fault.

@@ -19,7 +19,7 @@ struct FaultPlan {
   bool crashes = false, injects_errors = false;
 };
 
-// Fails the current test at the first violation. This process must have no other thread.
+// Fails the current test at the first violation. This process must not have loaded a library.
 void RunWithFaults(WorkloadPlan workload, const FaultPlan& faults);
 
 }  // namespace keyway::validator

@@ -308,6 +308,22 @@ class WorkloadDriver {
   uint64_t empty_file_bytes_ = 0;
 };
 
+// `load_engine` may return null.
+kw_kv_store ProbeInChild(const kw_descriptor* (*load_engine)()) {
+  const std::string directory = Scratch() + "/probe";
+  std::istringstream numbers(InAChild([&]() -> std::string {
+    const kw_descriptor* const engine = load_engine();
+    Store store;
+    if (engine == nullptr || store.Open(*engine, {{"dir", directory}}) != KW_OK) return "";
+    return std::to_string(store.table->caps) + " " + std::to_string(store.table->value_bytes_max) + " " +
+           std::to_string(store.table->key_bytes_max);
+  }));
+  std::filesystem::remove_all(directory);
+  kw_kv_store table = {};
+  numbers >> table.caps >> table.value_bytes_max >> table.key_bytes_max;
+  return table;
+}
+
 }  // namespace
 
 std::string NumberedKey(uint64_t number) {
@@ -316,18 +332,13 @@ std::string NumberedKey(uint64_t number) {
   return key;
 }
 
-kw_kv_store ProbeStore(const kw_descriptor& engine) {
-  const std::string directory = Scratch() + "/probe";
-  std::istringstream numbers(InAChild([&]() -> std::string {
-    Store store;
-    if (store.Open(engine, {{"dir", directory}}) != KW_OK) return "";
-    return std::to_string(store.table->caps) + " " + std::to_string(store.table->value_bytes_max) + " " +
-           std::to_string(store.table->key_bytes_max);
-  }));
-  std::filesystem::remove_all(directory);
-  kw_kv_store table = {};
-  numbers >> table.caps >> table.value_bytes_max >> table.key_bytes_max;
+const kw_kv_store& ProbeStore() {
+  static const kw_kv_store table = ProbeInChild([] { return &Provider(KW_KV_STORE); });
   return table;
+}
+
+kw_kv_store ProbeWrappedStore() {
+  return ProbeInChild([] { return MaybeWrapped(KW_KV_STORE); });
 }
 
 StoreFault CatchFault(const std::function<void()>& run) {
@@ -340,10 +351,9 @@ StoreFault CatchFault(const std::function<void()>& run) {
 }
 
 std::unique_ptr<const StoreHistory> GenerateHistory(WorkloadPlan plan) {
-  static const kw_kv_store limits = ProbeStore(Provider(KW_KV_STORE));
   const std::string test = ::testing::UnitTest::GetInstance()->current_test_info()->name();
   const uint64_t seed = std::hash<std::string>()(test + std::to_string(flags.seed));
-  return std::make_unique<StoreHistory>(std::move(plan), limits, seed);
+  return std::make_unique<StoreHistory>(std::move(plan), ProbeStore(), seed);
 }
 
 StoreFault RunWorkload(const kw_descriptor& engine, const std::string& directory, const StoreHistory& history,

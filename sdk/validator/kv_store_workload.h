@@ -13,9 +13,11 @@ namespace keyway::validator {
 // Keys sort in the order of their numbers.
 std::string NumberedKey(uint64_t number);
 
-// Returns an engine's caps and limits, or zeros if it does not start. The functions are null. The engine runs in a child,
-// so that this process can still fork.
-kw_kv_store ProbeStore(const kw_descriptor& engine);
+// Returns the engine's caps and limits, or zeros if it does not start. The functions are null. The first call loads the
+// engine in a child, so it must come before this process loads a library.
+const kw_kv_store& ProbeStore();
+// The same for the engine that a wrapper is tested around, but each call forks. Returns zeros for any other plugin.
+kw_kv_store ProbeWrappedStore();
 
 // Returns the fault that `run` throws. Its text is empty if there is none.
 StoreFault CatchFault(const std::function<void()>& run);
@@ -26,7 +28,7 @@ struct WorkloadRun {
   std::function<void()> on_synced = [] {};
 };
 
-// The batches depend on --seed, on the current test's name and on the engine's limits. Call it before a thread starts.
+// The batches depend on --seed, on the current test's name and on the engine's limits. It calls ProbeStore().
 std::unique_ptr<const StoreHistory> GenerateHistory(WorkloadPlan plan);
 
 // Starts the engine, continues the workload from the state that it finds, and stops the engine.
@@ -39,7 +41,7 @@ void ExpectWorkloadPasses(WorkloadPlan plan, const kw_descriptor& (*provider)(co
 class DurableKvStore : public KvStore {
  protected:
   void SetUp() override {
-    if ((ProbeStore(engine()).caps & KW_KV_CAP_VOLATILE) != 0) GTEST_SKIP() << "the engine is volatile";
+    if ((ProbeStore().caps & KW_KV_CAP_VOLATILE) != 0) GTEST_SKIP() << "the engine is volatile";
   }
 
   std::mt19937_64 random_{static_cast<uint64_t>(flags.seed)};

@@ -320,15 +320,15 @@ std::string DifferenceOf(const std::string& own, const std::string& shipped) {
 }
 
 PROMISE(LogStore, AnswersAsTheShippedLog, "the same operations give the same results as with log-segmented") {
-  const kw_descriptor* const shipped = MaybeShipped("log-segmented");
-  if (shipped == nullptr)
+  if (InAChild([] { return MaybeShipped("log-segmented") == nullptr ? "" : "found"; }).empty())
     GTEST_SKIP() << "log-segmented.so is not in " << flags.plugins << " (--plugins DIRECTORY)";
   const std::string fault =
       ShortestFault<LogStep>(RandomLogSteps(static_cast<uint64_t>(flags.seed), 200, 200'000),
                              [&](const std::vector<LogStep>& steps) -> std::string {
                                for (const char* const end : {"", "-shipped"})
                                  std::filesystem::remove_all(directory_ + end);
-                               LogPlayer own(plugin(), directory_), other(*shipped, directory_ + "-shipped");
+                               LogPlayer own(plugin(), directory_),
+                                   other(*MaybeShipped("log-segmented"), directory_ + "-shipped");
                                for (const LogStep& step : steps) {
                                  const std::string wrong = DifferenceOf(own.Do(step) + own.Answers(),
                                                                         other.Do(step) + other.Answers());
@@ -356,6 +356,15 @@ class LogStoreCrash : public LogStore {
       if (next % 50 == 0 && log.TruncatePrefix(next - 40) != KW_OK) return "truncate_prefix() failed";
     }
   }
+  void CheckRecovery(uint64_t durable) {
+    ASSERT_EQ(Open(), KW_OK) << "after the crash: " << log_.error.text;
+    const uint64_t last = log_.bounds.last;
+    ASSERT_GE(last, durable) << "append() had completed for entry " << durable
+                             << ", but the last recovered entry is " << last;
+    ASSERT_GE(log_.state.vote, durable) << "the hard state is older than entry " << durable;
+    const uint64_t first = std::max(log_.bounds.first, last < 30 ? 1 : last - 30);
+    ASSERT_TRUE(log_.Read(first, last + 1) == Numbered(first, last + 1, 1)) << log_.error.text;
+  }
   void CrashOften(End end, int rounds) {
     if (end == End::kPowerCut && !kHasIoHooks)
       GTEST_SKIP() << "a sanitizer build cannot simulate a power cut";
@@ -366,14 +375,13 @@ class LogStoreCrash : public LogStore {
         return Write(plugin(), directory_, tell);
       });
       if (HasFailure()) return;
-      ASSERT_EQ(Open(), KW_OK) << "after the crash: " << log_.error.text;
-      last = log_.bounds.last;
-      ASSERT_GE(last, durable) << "append() had completed for entry " << durable
-                               << ", but the last recovered entry is " << last;
-      ASSERT_GE(log_.state.vote, durable) << "the hard state is older than entry " << durable;
-      const uint64_t first = std::max(log_.bounds.first, last < 30 ? 1 : last - 30);
-      ASSERT_TRUE(log_.Read(first, last + 1) == Numbered(first, last + 1, 1)) << log_.error.text;
-      log_.Stop();
+      const std::string found = InAChild([&] {
+        CheckRecovery(durable);
+        log_.Stop();
+        return HasFailure() ? "the recovery failed" : std::to_string(log_.bounds.last);
+      });
+      if (found.empty() || found.find_first_not_of("0123456789") != std::string::npos) FAIL() << found;
+      last = std::stoull(found);
     }
   }
 };

@@ -28,6 +28,25 @@ int List(const std::vector<std::string>& tests) {
   return 0;
 }
 
+void PrintSummary(const Manifest& manifest, const std::vector<Outcome>& outcomes) {
+  std::map<std::string, int> counts;
+  for (const Outcome& outcome : outcomes) ++counts[outcome.verdict];
+  const std::string unchecked =
+      counts[kNotChecked] == 0 ? "" : ", " + std::to_string(counts[kNotChecked]) + " " + kNotChecked;
+  std::printf("%s %s: %d passed, %d failed, %d skipped%s; seed %lld\n", manifest.id.c_str(), manifest.version.c_str(),
+              counts["passed"], counts["failed"] + counts["crashed"] + counts["timed out"], counts["skipped"],
+              unchecked.c_str(), static_cast<long long>(flags.seed));
+  if (std::ranges::count(outcomes, std::string(kLoginsNotVerified), &Outcome::reason) != 0) {
+    std::printf("warning: %s\n", kLoginsNotVerified);
+  }
+  const auto lacks_durability_check = [](const Outcome& outcome) {
+    return outcome.verdict == kNotChecked && outcome.rejects_plugin;
+  };
+  if (std::ranges::any_of(outcomes, lacks_durability_check)) {
+    std::printf("error: durability was not checked, so the plugin does not pass: write and sync through the C library\n");
+  }
+}
+
 int RunAll(const Manifest& manifest) {
   if (flags.cluster && FindClusterSection(manifest.provides[0]) == nullptr) {
     return FailWith("--cluster needs a storage, log or transport plugin, but " + manifest.id + " provides " +
@@ -39,34 +58,25 @@ int RunAll(const Manifest& manifest) {
   if (flags.list) return List(tests);
   if (flags.seed == 0) flags.seed = static_cast<int64_t>(std::random_device()() % 1000000 + 1);
   std::vector<Outcome> outcomes;
-  std::map<std::string, int> counts;
   for (const std::string& test : tests) {
     outcomes.push_back(RunTest(test, flags));
     const Outcome& outcome = outcomes.back();
-    ++counts[outcome.verdict];
     if (!flags.json) std::fputs(OutcomeText(outcome).c_str(), stdout);
-    const bool has_failed = outcome.verdict != "passed" && outcome.verdict != "skipped";
-    if (has_failed && !flags.json) {
+    if (outcome.rejects_plugin && !flags.json) {
       std::printf("          repeat with: --seed %lld --only %s\n", static_cast<long long>(flags.seed), test.c_str());
     }
     std::fflush(stdout);
-    if (flags.fail_fast && has_failed) break;
+    if (flags.fail_fast && outcome.rejects_plugin) break;
   }
   if (!flags.junit.empty() && !(std::ofstream(flags.junit) << JUnit(manifest, outcomes))) {
     return FailWith("cannot write \"" + flags.junit + "\"");
   }
-  const int good = counts["passed"] + counts["skipped"], bad = static_cast<int>(outcomes.size()) - good;
   if (flags.json) {
     std::fputs(Json(manifest, flags, outcomes).c_str(), stdout);
   } else {
-    std::printf("%s %s: %d passed, %d failed, %d skipped; seed %lld\n", manifest.id.c_str(),
-                manifest.version.c_str(), counts["passed"], bad, counts["skipped"],
-                static_cast<long long>(flags.seed));
-    if (std::ranges::count(outcomes, std::string(kLoginsNotVerified), &Outcome::reason) != 0) {
-      std::printf("warning: %s\n", kLoginsNotVerified);
-    }
+    PrintSummary(manifest, outcomes);
   }
-  return bad == 0 ? 0 : kSomeFailed;
+  return std::ranges::any_of(outcomes, &Outcome::rejects_plugin) ? kSomeFailed : 0;
 }
 
 bool IsLoginFlag(const std::string& text) {

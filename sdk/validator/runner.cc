@@ -143,9 +143,12 @@ std::vector<std::string> Lines(const std::string& file) {
 }
 
 void Judge(const std::string& folder, bool is_in_time, int status, int64_t limit_s, Outcome* out) {
-  std::string skipped, notes, fault;
+  std::string skipped, unchecked, notes, fault;
+  bool lacks_durability_check = false;
   for (const std::string& line : Lines(folder + "/told")) {
     if (line.starts_with("skip ")) skipped = line.substr(5);
+    if (line.starts_with("unchecked")) unchecked = line.substr(line.find(' ') + 1);
+    if (line.starts_with("unchecked-durability ")) lacks_durability_check = true;
     if (line.starts_with("note ")) notes += (notes.empty() ? "" : "; ") + line.substr(5);
     if (line.starts_with("fault ")) fault = "; last injected fault: " + line.substr(6);
     if (!line.starts_with("fail ")) continue;
@@ -166,7 +169,12 @@ void Judge(const std::string& folder, bool is_in_time, int status, int64_t limit
     out->reason = (WIFSIGNALED(status) ? std::string(::strsignal(WTERMSIG(status)))
                                        : "exit code " + std::to_string(WEXITSTATUS(status))) +
                   last_words;
+  } else if (!unchecked.empty()) {
+    out->verdict = kNotChecked;
+    out->reason = unchecked;
+    out->rejects_plugin = lacks_durability_check;
   } else {
+    out->rejects_plugin = false;
     out->verdict = skipped.empty() ? "passed" : "skipped";
     out->reason = skipped.empty() ? notes : skipped;
   }
@@ -256,9 +264,11 @@ int RunHere(const std::string& name) {
 }
 
 std::string OutcomeText(const Outcome& outcome) {
+  std::string head = outcome.verdict + " ";
+  head.resize(std::max<size_t>(head.size(), 10), ' ');
+  head += outcome.name;
   char line[200];
-  std::snprintf(line, sizeof line, "%-9s %-60s %6.1f s\n", outcome.verdict.c_str(), outcome.name.c_str(),
-                outcome.seconds);
+  std::snprintf(line, sizeof line, "%-70s %6.1f s\n", head.c_str(), outcome.seconds);
   if (outcome.reason.empty()) return line;
   const std::string promise =
       outcome.verdict == "skipped" || outcome.verdict == "passed"
@@ -300,10 +310,11 @@ std::string JUnit(const Manifest& manifest, const std::vector<Outcome>& outcomes
     cases += "  <testcase classname=\"" + escaped(manifest.id) + "." + outcome.name.substr(0, dot) +
              "\" name=\"" + outcome.name.substr(dot + 1) + "\" time=\"" + std::to_string(outcome.seconds) +
              "\"";
-    const bool is_skipped = outcome.verdict == "skipped", is_passed = outcome.verdict == "passed";
+    const bool is_passed = outcome.verdict == "passed", is_skipped = !is_passed && !outcome.rejects_plugin;
     skipped += is_skipped;
     failures += !is_skipped && !is_passed;
-    const std::string reason = "message=\"" + escaped(outcome.reason) + "\"/></testcase>\n";
+    const std::string prefix = outcome.verdict == kNotChecked ? outcome.verdict + ": " : "";
+    const std::string reason = "message=\"" + escaped(prefix + outcome.reason) + "\"/></testcase>\n";
     cases += is_passed    ? "/>\n"
              : is_skipped ? "><skipped " + reason
                           : "><failure type=\"" + outcome.verdict + "\" " + reason;

@@ -18,10 +18,13 @@ struct Manifest {
 // Of the file, which is not loaded for it. Returns an error text.
 std::string ReadManifest(const std::string& file, Manifest* out);
 
+inline constexpr char kNotChecked[] = "not checked";
+
 struct Outcome {
-  std::string name, verdict;  // "passed", "failed", "crashed", "timed out" or "skipped".
+  std::string name, verdict;  // "passed", "failed", "crashed", "timed out", "skipped" or kNotChecked.
   std::string reason;         // One line. For a test that passed, it is empty or has measurements.
   double seconds = 0;
+  bool rejects_plugin = true;  // The run exits with status 1. A test that was not checked can have either value.
 };
 
 // Of the interfaces that the plugin provides, in the order in which they are best read.

@@ -12,7 +12,7 @@ namespace keyway::validator {
 std::string InAChild(const std::function<std::string()>& run, unsigned limit_s) {
   int ends[2];
   if (::pipe(ends) != 0) return std::strerror(errno);
-  const pid_t child = ::fork();
+  const pid_t child = ForkBeforeLoading();
   if (child == 0) {
     ::close(ends[0]);
     ::alarm(limit_s);

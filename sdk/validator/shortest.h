@@ -14,7 +14,7 @@
 namespace keyway::validator {
 
 // What `run` returns; or how its process ended, if it had no time to return. Nothing if that took longer than
-// `limit_s`; 0: the time limit of the test is the only one.
+// `limit_s`; 0: the time limit of the test is the only one. Only `run` may load a plugin: see ForkBeforeLoading().
 std::string InAChild(const std::function<std::string()>& run, unsigned limit_s = 0);
 
 // `fault_of` runs in a child and says what is wrong, or nothing. Returns the fault and the steps as text; "" if

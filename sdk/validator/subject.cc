@@ -32,10 +32,11 @@ struct Origin {
   kw_descriptor outer = {};
 };
 Origin plain, checked, shipped, unwrapped;
+bool has_loaded_library = false;
 
-[[noreturn]] void GiveUp(std::string_view kind, const std::string& why) {
+[[noreturn]] void GiveUp(std::string_view kind, std::string_view why) {
   Tell(kind, why);
-  ::_exit(kind == "skip" ? 0 : 1);
+  ::_exit(kind == "fail" ? 1 : 0);
 }
 
 // What a plugin gets: only the services that it needs, as in a node.
@@ -203,6 +204,7 @@ const kw_descriptor& Outer(const kw_descriptor* real) {
 }
 
 const kw_entry* Load(const std::string& file, std::string* why) {
+  has_loaded_library = true;
   void* const library = ::dlopen(fs::absolute(file).c_str(), RTLD_NOW | RTLD_LOCAL);
   if (library == nullptr) {
     *why = ::dlerror();
@@ -332,6 +334,19 @@ const kw_descriptor* MaybeShipped(const std::string& name) {
   std::string why;
   const kw_entry* const entry = Load(flags.plugins + "/" + name + ".so", &why);
   return entry == nullptr ? nullptr : &Outer<&shipped>(entry->plugins[0]);
+}
+
+pid_t ForkBeforeLoading() {
+  if (has_loaded_library) GiveUp("fail", "the validator forked after it had loaded a library: report this bug of Keyway");
+  return ::fork();
+}
+
+void EndWithoutCheck(std::string_view reason) { GiveUp("unchecked", reason); }
+
+void EndWithoutDurabilityCheck() {
+  GiveUp("unchecked-durability",
+         "the validator saw no sync to intercept: the plugin either never syncs, or bypasses the C library, as Go and "
+         "io_uring do");
 }
 
 void Tell(std::string_view kind, std::string_view line) {

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <gtest/gtest.h>
+#include <sys/types.h>
 
 #include <algorithm>
 #include <map>
@@ -41,6 +42,16 @@ const kw_descriptor* MaybeWrapped(const char* interface_id);
 // A plugin that the project ships, with its defaults; NULL if it is not there.
 const kw_descriptor* MaybeShipped(const std::string& name);
 
+// Forks a process that may use plugins. The functions above load a library at their first call, and a fork would lose the
+// threads that it has started, such as those of Go's runtime. The test therefore fails if this process has called one.
+pid_t ForkBeforeLoading();
+
+// Ends the test with the verdict "not checked", because its fault did not reach the plugin. Other tests can still accept
+// the plugin.
+[[noreturn]] void EndWithoutCheck(std::string_view reason);
+// The same for a test that saw no sync. No other test shows that writes are durable, so the plugin is not accepted.
+[[noreturn]] void EndWithoutDurabilityCheck();
+
 // Of this test alone, removed after it, even if that crashes.
 inline std::string work;  // Set with the flags.
 inline std::string Scratch() { return work + "/scratch"; }
@@ -53,8 +64,8 @@ inline std::string QuickCallLimitMs() {
   return std::to_string(std::clamp<int64_t>(flags.time_limit_s * 50, 1000, 5000));
 }
 
-// What is known of the test from now on, whatever happens to this process: "fail", "skip", "note" or an injected "fault",
-// and one line. Also in a signal handler.
+// What is known of the test from now on, whatever happens to this process: "fail", "skip", "unchecked",
+// "unchecked-durability", "note" or an injected "fault", and one line. Also in a signal handler.
 void Tell(std::string_view kind, std::string_view line);
 inline int told = -1;  // The file where it stands.
 

@@ -180,7 +180,7 @@ PROMISE(Transport, KilledProcessIsDownAtOnce, "peer_state DOWN: reported when th
   std::map<uint64_t, pid_t> children;
   for (uint64_t id = 2; id <= 6; ++id) {
     peers[id] = {LocalUrl(FreePort())};
-    children[id] = fork();  // Before this process has a transport, which it would share.
+    children[id] = validator::ForkBeforeLoading();
     ASSERT_GE(children[id], 0);
     if (children[id] != 0) continue;
     Member member(id, peers[id][0]);

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <dlfcn.h>
+#include <unistd.h>
 
 #include <cstring>
 #include <filesystem>
@@ -64,6 +65,7 @@ inline int32_t Create(Mutant* self, const kw_host* host, const kw_config_item* i
   if (!real.empty()) {
     // Whoever looks on from the main program does not see its fdatasync(), as if it called none.
     const int binding = self->is("never-syncs") ? RTLD_DEEPBIND : 0;
+    if (binding != 0) ::sync();  // Without any visible sync, the verdict would be "not checked".
     void* library = dlopen(real.c_str(), RTLD_NOW | RTLD_LOCAL | binding);
     if (library == nullptr) return Fail(error, KW_NOT_FOUND, std::string_view(dlerror()));
     const auto entry = reinterpret_cast<const kw_entry* (*)()>(dlsym(library, KW_PLUGIN_ENTRY_SYMBOL));

@@ -52,7 +52,7 @@ class Validator:
 
     def failures(self, kind, name, *words):
         tests = json.loads(self.run(kind, name, "--json", *words))["tests"]
-        return [each for each in tests if each["verdict"] not in ("passed", "skipped")]
+        return [each for each in tests if each["verdict"] not in ("passed", "skipped", "not checked")]
 
 
 def fault_of(validator, kind, name, test, rule):
