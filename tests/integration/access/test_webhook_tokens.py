@@ -33,8 +33,8 @@ def test_a_token_works_until_the_service_revokes_it(make_cluster: Callable[..., 
     with Service(check_token) as service:
         # The section comes first, and must still not see the tokens of stored users.
         sections = service.make_section(verify_tokens=True, cache_ttl="200ms", **OPTIONS)
-        sections += ["[[auth]]", 'plugin = "auth-password"']
-        node = enable_auth(make_cluster(1, tls="0", observers=sections).one)
+        sections += ["[[auth]]", 'plugin = "auth-password"', "bcrypt_cost = 4"]
+        node = enable_auth(make_cluster(1, tls="0", has_passwords=False, observers=sections).one)
         root = log_in(node, "root", "secret")
         assert put(node, root) == "OK"
         assert service.inputs == []
