@@ -498,7 +498,8 @@ AuthenticatorChain::Links AuthenticatorChain::SelectFor(const kw_evidence& evide
   }
   if (evidence.kind != KW_EVIDENCE_TOKEN) return links;
   // Like their passwords, the tokens of stored users must not reach a directory, and must work while it is down.
-  const auto directory = std::ranges::find_if(links, [](const auto& link) { return link->Has(KW_AUTH_LOGIN); });
+  const auto directory =
+      std::ranges::find_if(links, [](const auto& link) { return link->Has(KW_AUTH_LOGIN); });
   std::stable_partition(directory, links.end(),
                         [](const auto& link) { return link->Has(KW_KNOWS(KW_EVIDENCE_PASSWORD)); });
   return links;

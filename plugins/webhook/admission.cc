@@ -81,8 +81,9 @@ int32_t Admission::Authorize(const kw_policy_query& query, kw_policy_decision* d
   call->out = decision;
   call->maybe_completion = completion;
   if (decider_.StartCall(call)) return KW_PENDING;
-  decider_.LogFailure("too many requests are waiting for the webhook service; raise queue_size, or return grants",
-                      query.now_ns);
+  decider_.LogFailure(
+      "too many requests are waiting for the webhook service; raise queue_size, or return grants",
+      query.now_ns);
   return WriteDecision(std::nullopt, query.now_ns, decision, error);
 }
 

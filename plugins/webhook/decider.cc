@@ -26,14 +26,16 @@ Decider::CallPtr Decider::CallerLine::TakeNext() {
   return call;
 }
 
-Decider::Decider(const kw_host* host, const DecisionOptions& options, Submit submit, ReportFailure report_failure)
+Decider::Decider(const kw_host* host, const DecisionOptions& options, Submit submit,
+                 ReportFailure report_failure)
     : host_(host),
       clock_(HostService<kw_clock>(host, KW_CLOCK)),
       options_(options),
       submit_(std::move(submit)),
       report_failure_(std::move(report_failure)),
-      cache_hits_(Counter(host, "keyway_webhook_cache_hits_total",
-                          "Admission decisions and verified tokens that a webhook plugin took from its cache.")),
+      cache_hits_(
+          Counter(host, "keyway_webhook_cache_hits_total",
+                  "Admission decisions and verified tokens that a webhook plugin took from its cache.")),
       cache_(options.cache_bytes) {}
 
 std::optional<Decision> Decider::FindCached(const Question& question, uint64_t now_ns, bool* needs_refresh) {
@@ -94,7 +96,8 @@ void Decider::OnReply(const CallPtr& call, const ServiceReply& reply) {
   } else {
     // The service may have decided at any time since the question, so the decision ages from then.
     call->decision = {result.is_allowed, result.reason,
-                      call->asked_ns + std::min(options_.cache_ttl_ns, result.cache_ns_max), result.maybe_owner};
+                      call->asked_ns + std::min(options_.cache_ttl_ns, result.cache_ns_max),
+                      result.maybe_owner};
   }
   std::vector<CallPtr> ended = {call};
   CallPtr next;

@@ -20,7 +20,7 @@ namespace keyway::webhook {
 
 // Everything that the service learns about a request. The views are borrowed.
 struct Question {
-  const std::string& caller;  // The result of EncodeCaller(), or the address that has sent a token.
+  const std::string& caller;   // The result of EncodeCaller(), or the address that has sent a token.
   std::string_view operation;  // For a token, its digest.
   std::span<const kw_key_access> accesses;
 };

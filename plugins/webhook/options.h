@@ -30,9 +30,12 @@ inline constexpr kw_config_field kOptionFields[] = {
     {"connections", "int(1..256)", "16",
      "Maximum number of admission decisions or tokens in progress, and of idle connections to the service."},
     {"queue_size", "int(1..65536)", "1024",
-     "Maximum number of admission decisions or tokens that wait for a connection. Further requests are refused."},
+     "Maximum number of admission decisions or tokens that wait for a connection. Further requests are "
+     "refused."},
     {"cache_ttl", "duration(0..1h)", "10s",
-     "Maximum time for which an admission decision or a verified token is reused, and between two checks of an open watch. With 0, nothing is cached, and watches are checked every second, or their tokens every 10 seconds."},
+     "Maximum time for which an admission decision or a verified token is reused, and between two checks of "
+     "an open watch. With 0, nothing is cached, and watches are checked every second, or their tokens every "
+     "10 seconds."},
     {"cache_bytes", "bytes(65536..1073741824)", "16MiB", "Memory for cached admission decisions or tokens."},
     KW_LOGIN_FIELDS,
 };

@@ -48,7 +48,8 @@ class Webhook {
     return ForwardLogin(client_.get(), *login, out, error);
   }
   int32_t Authenticate(const kw_evidence* evidence, kw_principal* out, kw_completion* completion) {
-    return evidence->kind == KW_EVIDENCE_TOKEN ? tokens_->Authenticate(*evidence, out, completion) : KW_INVALID_ARGUMENT;
+    return evidence->kind == KW_EVIDENCE_TOKEN ? tokens_->Authenticate(*evidence, out, completion)
+                                               : KW_INVALID_ARGUMENT;
   }
   int32_t Authorize(const kw_policy_query* query, kw_policy_decision* decision, kw_completion* completion,
                     kw_error* error) {
@@ -63,7 +64,8 @@ class Webhook {
   const bool verifies_tokens_;
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<TokenVerifier> tokens_;
-  std::unique_ptr<ServiceClient> client_;  // Its threads call the two objects above, so it is destroyed first.
+  std::unique_ptr<ServiceClient>
+      client_;  // Its threads call the two objects above, so it is destroyed first.
 };
 
 constexpr kw_authenticator kAuthenticatorTable = {
@@ -95,7 +97,8 @@ int32_t CreateWebhook(const kw_host* host, const kw_config_item* items, size_t i
   const int32_t code = Lifecycle<Webhook>::Create(host, items, item_count, out, error);
   if (code != KW_OK || !SelfOf<Webhook>(*out).verifies_tokens()) return code;
   (*out)->get = [](kw_plugin*, const char* interface_id) -> const void* {
-    return std::string_view(interface_id) == KW_AUTHENTICATOR ? &kTokenAuthenticatorTable : Webhook::Get(interface_id);
+    return std::string_view(interface_id) == KW_AUTHENTICATOR ? &kTokenAuthenticatorTable
+                                                              : Webhook::Get(interface_id);
   };
   return code;
 }

@@ -41,12 +41,13 @@ std::string RemovePort(std::string_view address) {
 }
 
 // `maybe_decision` is empty if the service gave none.
-int32_t WritePrincipal(const std::optional<Decision>& maybe_decision, uint64_t now_ns, const Counter& refusals,
-                       kw_principal* out, kw_error* error) {
+int32_t WritePrincipal(const std::optional<Decision>& maybe_decision, uint64_t now_ns,
+                       const Counter& refusals, kw_principal* out, kw_error* error) {
   if (!maybe_decision.has_value()) {
-    return Fail(error, KW_UNAVAILABLE,
-                "cannot check the credentials now: the service of the plugin webhook is down, slow or overloaded. "
-                "The member's log has the reason");
+    return Fail(
+        error, KW_UNAVAILABLE,
+        "cannot check the credentials now: the service of the plugin webhook is down, slow or overloaded. "
+        "The member's log has the reason");
   }
   const Decision& decision = *maybe_decision;
   const TokenOwner& owner = *decision.maybe_owner;
@@ -55,7 +56,8 @@ int32_t WritePrincipal(const std::optional<Decision>& maybe_decision, uint64_t n
   }
   if (!decision.is_allowed || owner.expires_ns <= now_ns || kw_mark_external(out) == 0) {
     refusals.Add();
-    if (decision.is_allowed) return Fail(error, KW_UNAUTHENTICATED, "expired: the token's lifetime has ended");
+    if (decision.is_allowed)
+      return Fail(error, KW_UNAUTHENTICATED, "expired: the token's lifetime has ended");
     return Fail(error, KW_UNAUTHENTICATED, "other: the webhook service refused the token",
                 decision.reason.empty() ? "" : ": ", decision.reason);
   }
@@ -84,7 +86,8 @@ struct TokenCall final : DecisionCall {
       return parsed;
     }
     ServiceIdentity identity;
-    if (std::string error = ParseIdentity(result, &identity); !error.empty()) return {.error = std::move(error)};
+    if (std::string error = ParseIdentity(result, &identity); !error.empty())
+      return {.error = std::move(error)};
     owner->name = identity.name.value_or("");
     // A name with this marker would match the rules of the longer name whose digest it quotes.
     if (owner->name.empty() || owner->name.size() > sizeof out->name ||
@@ -119,13 +122,16 @@ TokenVerifier::TokenVerifier(const kw_host* host, const DecisionOptions& options
       refusals_(Counter(host, "keyway_auth_refusals_total",
                         "Passwords, tokens and certificates that an authenticator refused.",
                         {LogField("role", "client"), LogField("reason", "token")})),
-      decider_(host, options, std::move(submit),
-               [this](const std::string& reason) { logger_.Warn("webhook_token_failed", {{"reason", reason}}); }) {}
+      decider_(host, options, std::move(submit), [this](const std::string& reason) {
+        logger_.Warn("webhook_token_failed", {{"reason", reason}});
+      }) {}
 
-int32_t TokenVerifier::Authenticate(const kw_evidence& evidence, kw_principal* out, kw_completion* completion) {
+int32_t TokenVerifier::Authenticate(const kw_evidence& evidence, kw_principal* out,
+                                    kw_completion* completion) {
   const std::string_view token = View(evidence.primary);
   if (!CanBeBearerToken(token)) {
-    return Refuse(completion, KW_NOT_FOUND, "other: webhook takes only tokens of 1 to 16384 printable ASCII bytes");
+    return Refuse(completion, KW_NOT_FOUND,
+                  "other: webhook takes only tokens of 1 to 16384 printable ASCII bytes");
   }
   const uint64_t now_ns = clock_->mono_ns(host_);
   std::string address = RemovePort(View(evidence.address)), digest = HashToken(token);

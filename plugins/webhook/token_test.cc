@@ -39,8 +39,10 @@ class WebhookTokenTest : public ::testing::Test {
                           }};
     shown.principal.size = sizeof shown.principal;
     shown.principal.groups = &shown.group_writer;
-    const kw_evidence evidence = {
-        .size = sizeof evidence, .kind = KW_EVIDENCE_TOKEN, .primary = Slice(token), .address = Slice(address)};
+    const kw_evidence evidence = {.size = sizeof evidence,
+                                  .kind = KW_EVIDENCE_TOKEN,
+                                  .primary = Slice(token),
+                                  .address = Slice(address)};
     const int32_t code = verifier_.Authenticate(evidence, &shown.principal, &shown.completion);
     if (code != KW_PENDING) shown.code = code;
     return shown;
@@ -58,19 +60,21 @@ class WebhookTokenTest : public ::testing::Test {
   }
 
   static inline uint64_t now_ns = kOneSecondNs;
-  static constexpr kw_clock kClock = {.size = sizeof(kw_clock), .mono_ns = [](const kw_host*) { return now_ns; }};
+  static constexpr kw_clock kClock = {.size = sizeof(kw_clock),
+                                      .mono_ns = [](const kw_host*) { return now_ns; }};
   const kw_host host_ = {.size = sizeof(kw_host), .get = [](const kw_host*, const char* id) -> const void* {
                            return std::string_view(id) == KW_CLOCK ? &kClock : nullptr;
                          }};
   std::deque<Shown> shown_;
   std::deque<ServiceClient::OnReply> calls_;
   nlohmann::json last_input_;
-  TokenVerifier verifier_{&host_,
-                          {.cache_ttl_ns = 8 * kOneSecondNs, .cache_bytes = 65536, .connections = 2, .queue_size = 3},
-                          [this](nlohmann::json input, ServiceClient::OnReply on_reply) {
-                            last_input_ = std::move(input);
-                            calls_.push_back(std::move(on_reply));
-                          }};
+  TokenVerifier verifier_{
+      &host_,
+      {.cache_ttl_ns = 8 * kOneSecondNs, .cache_bytes = 65536, .connections = 2, .queue_size = 3},
+      [this](nlohmann::json input, ServiceClient::OnReply on_reply) {
+        last_input_ = std::move(input);
+        calls_.push_back(std::move(on_reply));
+      }};
 };
 
 TEST_F(WebhookTokenTest, ARevocationAppliesWithinTheCacheTimeOfTheFirstQuestion) {
@@ -139,8 +143,8 @@ TEST_F(WebhookTokenTest, AnInvalidResultAcceptsNoToken) {
   const std::string allow = R"({"allow": true, "name": )";
   for (const std::string& result : std::vector<std::string>{
            "true", "[]", R"({"allow": true})", R"({"name": "ada"})", allow + "1}", allow + R"(""})",
-           allow + R"("a#sha256:0"})", allow + '"' + std::string(249, 'a') + "\"}", allow + R"("a", "groups": [1]})",
-           allow + R"("a", "lifetime_seconds": -1})"}) {
+           allow + R"("a#sha256:0"})", allow + '"' + std::string(249, 'a') + "\"}",
+           allow + R"("a", "groups": [1]})", allow + R"("a", "lifetime_seconds": -1})"}) {
     EXPECT_EQ(Verify("secret", result).code, KW_UNAVAILABLE) << result;
   }
 }

@@ -154,7 +154,8 @@ PROMISE(
     KvStoreDamage, ReportsUnreadableBlocks,
     "a read that fails with EIO is an error, never an absent key, the end of a range or the end of a log") {
   if (!kHasIoHooks) GTEST_SKIP() << "a sanitizer build cannot make reads fail";
-  void* const shared = ::mmap(nullptr, sizeof(uint64_t), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+  void* const shared =
+      ::mmap(nullptr, sizeof(uint64_t), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
   ASSERT_NE(shared, MAP_FAILED);
   auto* const failed_reads = new (shared) std::atomic<uint64_t>(0);  // The children count in it.
   RunTrials([&](const DamagePlace& place) {
