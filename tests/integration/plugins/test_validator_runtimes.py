@@ -52,8 +52,8 @@ SYNC_TESTS = {
 }
 
 
-def compile_template(folder: pathlib.Path, kind: str, more: str = "", *wrapped: str) -> pathlib.Path:
-    run_keywayctl("plugin", "new", kind, "mine", "--lang=c", cwd=folder)
+def compile_template(folder: pathlib.Path, template: str, more: str = "", *wrapped: str) -> pathlib.Path:
+    run_keywayctl("plugin", "new", template, "mine", "--lang=c", cwd=folder)
     source, library = folder / "mine/mine.c", folder / "mine.so"
     source.write_text(source.read_text() + more)
     flags = [f"-I{paths.BUILD}/include", f"-Wl,--version-script={paths.ROOT}/cmake/plugin.version"]
@@ -63,14 +63,14 @@ def compile_template(folder: pathlib.Path, kind: str, more: str = "", *wrapped: 
 
 
 @pytest.mark.parametrize(
-    ("kind", "tests"),
+    ("template", "tests"),
     [
         ("storage", ["KvStore.Leaves*", "KvStoreCrash.*", "*.ReportsAFailedSync", "Cluster.Restores*"]),
         ("log", ["LogStoreCrash.*", "LogStore.AnswersAsTheShippedLog"]),
     ],
 )
-def test_a_library_with_a_thread_of_its_own_passes(tmp_path: pathlib.Path, kind: str, tests: list[str]) -> None:
-    library = compile_template(tmp_path, kind, RUNTIME_THREAD, "flock")
+def test_a_library_with_a_thread_of_its_own_passes(tmp_path: pathlib.Path, template: str, tests: list[str]) -> None:
+    library = compile_template(tmp_path, template, RUNTIME_THREAD, "flock")
     words = ["--cluster", "--json", "--seed=1", *(f"--only={test}" for test in tests)]
 
     results = json.loads(run_keywayctl("plugin", "test", library, *words, code=None).stdout)["tests"]
@@ -78,10 +78,10 @@ def test_a_library_with_a_thread_of_its_own_passes(tmp_path: pathlib.Path, kind:
     assert len(results) >= len(tests) and {test["verdict"] for test in results} == {"passed"}, results
 
 
-@pytest.mark.parametrize("kind", SYNC_TESTS)
-def test_a_plugin_whose_syncs_are_invisible_does_not_pass(tmp_path: pathlib.Path, kind: str) -> None:
-    library = compile_template(tmp_path, kind, RAW_SYNCS, "fsync", "fdatasync")
-    tests = SYNC_TESTS[kind]
+@pytest.mark.parametrize("template", SYNC_TESTS)
+def test_a_plugin_whose_syncs_are_invisible_does_not_pass(tmp_path: pathlib.Path, template: str) -> None:
+    library = compile_template(tmp_path, template, RAW_SYNCS, "fsync", "fdatasync")
+    tests = SYNC_TESTS[template]
     words = [f"--junit={tmp_path}/junit.xml", *(f"--only={test}" for test in tests)]
 
     report = run_keywayctl("plugin", "test", library, *words, code=1).stdout
