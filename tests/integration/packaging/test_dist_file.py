@@ -50,7 +50,10 @@ def test_byte_order_mark_and_line_endings_change_nothing(load, tmp_path, prefix,
         (CLEAN.replace("name =", 'programs = ["../keywayd"]\nname =').encode(), "write only the name"),
         (CLEAN.replace("name =", 'programs = ["keywayctl"]\nname =').encode(), 'must include "keywayd"'),
         (CLEAN.encode() + b"[checks]\ntime_limit = true", "expected a whole number"),
-        (CLEAN.encode() + b'conformance = "none"', "[[plugin]] conformance = 'none': expected one of off, quick, full"),
+        (
+            CLEAN.encode() + b'conformance = "none"',
+            "[[plugin]] conformance = 'none': expected one of off, quick, full",
+        ),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )

@@ -69,7 +69,9 @@ def compile_template(folder: pathlib.Path, template: str, more: str = "", *wrapp
         ("log", ["LogStoreCrash.*", "LogStore.AnswersAsTheShippedLog"]),
     ],
 )
-def test_a_library_with_a_thread_of_its_own_passes(tmp_path: pathlib.Path, template: str, tests: list[str]) -> None:
+def test_a_library_with_a_thread_of_its_own_passes(
+    tmp_path: pathlib.Path, template: str, tests: list[str]
+) -> None:
     library = compile_template(tmp_path, template, RUNTIME_THREAD, "flock")
     words = ["--cluster", "--json", "--seed=1", *(f"--only={test}" for test in tests)]
 
@@ -98,12 +100,15 @@ def test_an_engine_that_reads_through_stdio_is_accepted_without_that_check(tmp_p
 
     report = run_keywayctl("plugin", "test", library, *words).stdout
 
-    assert f"not checked {DAMAGE_TEST} " in report and "0 passed, 0 failed, 0 skipped, 1 not checked" in report
+    assert (
+        f"not checked {DAMAGE_TEST} " in report and "0 passed, 0 failed, 0 skipped, 1 not checked" in report
+    )
     assert ElementTree.parse(tmp_path / "junit.xml").getroot().get("skipped") == "1"
 
 
 @pytest.mark.parametrize(
-    ("default", "of_mine", "of_log"), [("quick", 'conformance = "off"', ""), ("off", "", 'conformance = "quick"')]
+    ("default", "of_mine", "of_log"),
+    [("quick", 'conformance = "off"', ""), ("off", "", 'conformance = "quick"')],
 )
 def test_a_distribution_takes_the_conformance_of_each_plugin(
     tmp_path: pathlib.Path, default: str, of_mine: str, of_log: str
