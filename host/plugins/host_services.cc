@@ -118,7 +118,18 @@ int32_t IdentityIdentify(const kw_host* host, const kw_evidence* evidence, kw_cl
 }
 
 int32_t IdentityTls(const kw_host* host, const char* role, kw_tls** out, kw_error* error) noexcept {
-  return ServicesOf(host).authenticators.GetTls(role, out, error);
+  const int32_t code = ServicesOf(host).authenticators.GetTls(role, out, error);
+  if (code != KW_OK || *out == nullptr || std::string_view(role) != "client-server") return code;
+  // `doctor` reports the API plugins that never take the material.
+  MetricsRegistry* const metrics = ServicesOf(host).metrics;
+  uint64_t* const is_taken = metrics->Gauge("keyway_tls_client_material_taken",
+                                            "1 if the plugin has taken the TLS material for clients.",
+                                            {{"plugin", PluginHost::From(host).plugin_id()}});
+  uint64_t* const is_required = metrics->Gauge("keyway_tls_client_certificate_required",
+                                               "1 if the TLS material requires a certificate from each client.");
+  __atomic_store_n(is_taken, 1, __ATOMIC_RELAXED);
+  __atomic_store_n(is_required, ((*out)->flags & KW_TLS_REQUIRE_PEER_CERTIFICATE) != 0 ? 1 : 0, __ATOMIC_RELAXED);
+  return code;
 }
 
 int32_t IdentitySeal(const kw_host* host, kw_slice password, kw_credential* out,

@@ -80,6 +80,49 @@ void CheckPeerEncryption(const Survey& survey, Diagnosis* diagnosis) {
   }
 }
 
+bool VerifiesClientCertificates(const MemberView& member) {
+  return !member.OptionValues("auth-mtls", "ca_file").empty() ||
+         member.Count("keyway_tls_client_certificate_required") > 0;
+}
+
+std::vector<std::string> ListOptionValues(const keywaypb::PluginInfo& plugin, const std::string& key) {
+  const auto option = std::ranges::find(plugin.options(), key, &keywaypb::PluginOption::key);
+  if (option == plugin.options().end()) return {};
+  return {option->values().begin(), option->values().end()};
+}
+
+// `listen` is a URL, ADDRESS:PORT or a path.
+bool IsLocalAddress(const std::string& listen) {
+  const size_t scheme_end = listen.find("://");
+  return listen.starts_with('/') || listen.starts_with("unix") ||
+         IsLoopbackUrl("http://" + listen.substr(scheme_end == std::string::npos ? 0 : scheme_end + 3));
+}
+
+// The host cannot see a plugin's sockets. It knows the plugin's options, and whether the plugin took the TLS material.
+void CheckOtherApis(const MemberView& member, Diagnosis* diagnosis) {
+  const bool has_ca = VerifiesClientCertificates(member);
+  if (!has_ca && member.Count("keyway_auth_enabled") == 0) return;
+  for (const keywaypb::PluginInfo& plugin : member.plugins) {
+    if (!plugin.section().starts_with("api") || plugin.id() == "api-etcd") continue;
+    const bool is_tls_off = ListOptionValues(plugin, "tls") == std::vector<std::string>{"off"};
+    const bool has_tls =
+        !is_tls_off && member.Count("keyway_tls_client_material_taken", {"plugin", plugin.id()}) > 0;
+    const std::vector<std::string> listens = ListOptionValues(plugin, "listen");
+    const auto exposed = std::ranges::find_if(listens, [&](const std::string& listen) {
+      return !IsLocalAddress(listen) && (!has_tls || listen.starts_with("http://"));
+    });
+    if (exposed == listens.end() && (has_tls || !listens.empty())) continue;
+    diagnosis->Add(
+        Cause::kClientPortUnencrypted, member.name(),
+        "runs the API plugin " + plugin.id() + (listens.empty() ? "" : " at " + *exposed) +
+            " without the member's TLS, so " +
+            (has_ca ? "it bypasses the client certificates" : "passwords and tokens may cross the network unencrypted"),
+        std::string(has_ca ? "Make" : "Give the member a certificate, and make") + " the plugin serve TLS" +
+            (is_tls_off ? " with tls = \"auto\"" : "") +
+            ", or let it listen on 127.0.0.1 only. Then restart the member. See /usr/share/doc/keyway/extend/api.md");
+  }
+}
+
 void CheckPlainListeners(const MemberView& member, Diagnosis* diagnosis) {
   const bool has_ca = !member.OptionValues("auth-mtls", "ca_file").empty();
   for (const std::string option : {"listen", "http_listen"}) {
@@ -165,6 +208,7 @@ void CheckSecurity(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& member : survey.members) {
     CheckCertificates(member, diagnosis);
     CheckPlainListeners(member, diagnosis);
+    CheckOtherApis(member, diagnosis);
     CheckClearLeftovers(member, diagnosis);
     if (member.Count("keyway_audit_failing") > 0) {
       diagnosis->Add(

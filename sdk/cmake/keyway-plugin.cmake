@@ -19,7 +19,7 @@ function(keyway_add_plugin name)
   endif()
   find_package(Threads REQUIRED)
   add_library(${name} MODULE ${P_SOURCES})
-  target_link_libraries(${name} PRIVATE keyway::sdk ${P_LIBRARIES} Threads::Threads)
+  target_link_libraries(${name} PRIVATE keyway::sdk ${P_LIBRARIES} Threads::Threads ${CMAKE_DL_LIBS})
   # In C a function of a table names even the parameters that it has no use for.
   target_compile_options(${name} PRIVATE -Wall -Wextra -Wno-missing-field-initializers
     $<$<COMPILE_LANGUAGE:C>:-Wno-unused-parameter> "$<$<CONFIG:>:-O2;-g>")

@@ -3,7 +3,7 @@
 // The login, requests and watches of one client of an API plugin. The session writes the audit records of logins, and
 // withdraws the client's rights when its password, user, token or identity rules change.
 //
-//   ClientSession session(host, caller);
+//   ClientSession session(host, connection);
 //   if (const kw_error error = session.LogIn(name, password); error.code != KW_OK) return Reply(error.text);
 //   const Answer answer = session.Range({.key = Slice(key)});
 //
@@ -21,6 +21,7 @@
 #include <utility>
 
 #include "keyway/ask.hpp"
+#include "keyway/client_port.h"
 #include "keyway/host.h"
 #include "keyway/observer.h"
 #include "keyway/plugin.hpp"
@@ -36,6 +37,12 @@ class ClientSession {
   // A token is checked again after this time at the latest. The host notifies only plugins with live options of a change.
   static constexpr uint64_t kCheckIntervalNs = 1'000'000'000;
 
+  // The client has the identity of its certificate, if any, while it is not logged in. `keywayctl top` and `disconnect`
+  // know the connection by its current user. `connection` must outlive this object.
+  ClientSession(const kw_host* host, kw_connection* connection) : ClientSession(host, connection->caller) {
+    maybe_connection_ = connection;
+    LogOut();
+  }
   // The client is anonymous until it logs in. Only the address of `caller` is used.
   ClientSession(const kw_host* host, const kw_caller& caller)
       : host_(host), address_(View(caller.address)), asker_(host, {}) {}
@@ -48,6 +55,9 @@ class ClientSession {
   void LogOut() {
     CloseWatches();
     login_ = {};
+    if (maybe_connection_ == nullptr) return;
+    login_ = {.kind = maybe_connection_->caller.kind, .name = std::string(View(maybe_connection_->caller.name))};
+    PublishUser();
   }
 
   // These follow Asker. After a login has become invalid, they fail with KW_DETAIL_INVALID_AUTH_TOKEN until the next one.
@@ -194,6 +204,10 @@ class ClientSession {
     HostService<kw_kernel>(host_, KW_KERNEL)->observe(host_, &record);
   }
 
+  void PublishUser() {
+    if (maybe_connection_ != nullptr) kw_connection_set_user(maybe_connection_, Slice(login_.name));
+  }
+
   template <typename Submit>
   Answer AskAsClient(Submit submit) {
     if (const kw_error error = CheckLogin(/*is_use=*/true); error.code != KW_OK) return {nullptr, error};
@@ -220,12 +234,13 @@ class ClientSession {
                                                        : std::string_view();
     kw_observed record = {.kind = KW_OBSERVED_LOGIN, .code = error.code, .subject = Slice(shown)};
     record.caller = {.kind = KW_CALLER_ANONYMOUS, .address = Slice(address_)};
-    if (login_.kind == KW_CALLER_EXTERNAL) {
+    if (error.code == KW_OK && login_.kind == KW_CALLER_EXTERNAL) {
       record.flags = KW_OBSERVED_EXTERNAL;
       record.caller.kind = KW_CALLER_USER;
       record.caller.name = record.subject;
     }
     Observe(record);
+    PublishUser();
     return error;
   }
 
@@ -279,11 +294,13 @@ class ClientSession {
     }
     if (checked.kind != login_.kind || checked.name != login_.name) CloseWatches();
     login_ = std::move(checked);
+    PublishUser();
     return NoError();
   }
 
   const kw_host* const host_;
   const std::string address_;
+  kw_connection* maybe_connection_ = nullptr;
   Asker asker_;
   Login login_;
   std::string watch_name_;  // The caller of `watches_` points into it.

@@ -6,12 +6,16 @@
 //
 //   struct Options;
 //   static Options ReadOptions(const ConfigReader& config);
-//   // `caller` outlives it: a client whom nobody knows, and its address.
-//   Client(const kw_host* host, const Options& options, int socket, const kw_caller& caller);
+//   // `connection` outlives it. Its `socket` carries plain text, and its `caller` is the user of the client's certificate.
+//   Client(const kw_host* host, const Options& options, kw_connection* connection);
 //   void Run();  // In its own thread, until the client has gone or End() was called.
-//   void End();  // [any] Run() returns soon. The socket is shut down already, so that reads and writes of it end.
+//   void End();  // [any] Must not block. Run() returns soon, because reads and writes of the socket end.
 //
-// The plugin is ClientThreads<Client>, for Describe() of entry.hpp; KEYWAY_LISTEN_FIELDS(port) are its own options.
+// The plugin is ClientThreads<Client>, for Describe() of entry.hpp. KEYWAY_LISTEN_FIELDS(port) and KW_PORT_TLS_FIELD are its
+// own options. keyway/client_port.h describes its TLS, and the services that it needs.
+//
+// A Client may instead have the constructor (host, options, int socket, const kw_caller& caller). Its port never serves TLS,
+// and so bypasses the member's client certificates.
 #pragma once
 
 #include <netinet/tcp.h>
@@ -24,11 +28,15 @@
 #include <cstring>
 #include <list>
 #include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
 #include <system_error>
 #include <thread>
+#include <type_traits>
 #include <utility>
 
+#include "keyway/client_port.h"
 #include "keyway/config.hpp"
 #include "keyway/descriptors.h"
 #include "keyway/error.hpp"
@@ -102,6 +110,7 @@ class ClientThreads {
       : host_(host),
         options_(Client::ReadOptions(config)),
         listen_(config.String("listen")),
+        wants_tls_(config.String("tls") != "off"),
         clients_max_(static_cast<size_t>(config.Int("max_clients"))) {}
   static void Check(const OptionCheck& check) {
     check.Each("listen", [](const std::string& text) {
@@ -118,6 +127,13 @@ class ClientThreads {
     Address address;
     const std::string fault = ParseListen(listen_, &address);
     if (!fault.empty()) return Fail(error, KW_INVALID_ARGUMENT, "listen: ", std::string_view(fault));
+    kw_port_init(&port_.emplace(), host_);
+    if constexpr (kTakesConnection) {
+      if (const int32_t code = wants_tls_ ? kw_port_enable_tls(&*port_, error) : KW_OK; code != KW_OK) {
+        Stop();
+        return code;
+      }
+    }
     const int on = 1;
     wake_ = ::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     listener_ = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -130,6 +146,7 @@ class ClientThreads {
       return Fail(error, KW_UNAVAILABLE, "listen ", std::string_view(listen_), ": ", std::strerror(number));
     }
     acceptor_ = std::thread([this] { Accept(); });
+    kw_port_attach(&*port_);
     return KW_OK;
   }
 
@@ -142,20 +159,27 @@ class ClientThreads {
     }
     for (Session& session : sessions_) {
       ::shutdown(session.socket, SHUT_RDWR);
-      session.client->End();
+      EndClient(&session);
     }
     while (!sessions_.empty()) Remove(sessions_.begin());
     for (int* file : {&listener_, &wake_}) {
       if (*file >= 0) ::close(std::exchange(*file, -1));
     }
+    if (port_) kw_port_destroy(&*port_);
+    port_.reset();
   }
 
  private:
+  static constexpr bool kTakesConnection =
+      std::is_constructible_v<Client, const kw_host*, const typename Client::Options&, kw_connection*>;
+
   struct Session {
     int socket;
     std::string address;
     kw_caller caller;
+    std::mutex mutex;  // Guards the next two members while the thread runs.
     std::unique_ptr<Client> client;
+    bool is_ended = false;
     std::thread thread;
     std::atomic<bool> is_over{false};
   };
@@ -207,11 +231,12 @@ class ClientThreads {
     session.caller = {};
     session.caller.kind = KW_CALLER_ANONYMOUS;
     session.caller.address = Slice(session.address);
-    session.client = std::make_unique<Client>(host_, options_, socket, session.caller);
+    if constexpr (!kTakesConnection) {
+      session.client = std::make_unique<Client>(host_, options_, socket, session.caller);
+    }
     try {
       session.thread = std::thread([this, &session] {
-        session.client->Run();
-        ::shutdown(session.socket, SHUT_RDWR);
+        Serve(&session);
         session.is_over = true;
         ::eventfd_write(wake_, 1);
       });
@@ -219,11 +244,37 @@ class ClientThreads {
       Remove(--sessions_.end());
     }
   }
+  void Serve(Session* session) {
+    kw_connection connection;
+    if (kw_connection_open(&connection, &*port_, session->socket, session->address.c_str(), &EndClient, session)) {
+      if constexpr (kTakesConnection) {
+        auto client = std::make_unique<Client>(host_, options_, &connection);
+        std::unique_lock lock(session->mutex);
+        if (!session->is_ended) {
+          session->client.swap(client);
+          lock.unlock();
+          session->client->Run();
+          lock.lock();
+          session->client.swap(client);  // The client must not outlive its connection.
+        }
+      } else {
+        session->client->Run();
+      }
+    }
+    kw_connection_finish(&connection);
+  }
+  static void EndClient(void* context) {
+    auto* const session = static_cast<Session*>(context);
+    const std::lock_guard lock(session->mutex);
+    if (!std::exchange(session->is_ended, true) && session->client != nullptr) session->client->End();
+  }
 
   const kw_host* const host_;
   const typename Client::Options options_;
   const std::string listen_;
+  const bool wants_tls_;
   const size_t clients_max_;
+  std::optional<kw_port> port_;
   int listener_ = -1, wake_ = -1;
   std::atomic<bool> is_stopping_{false};
   std::list<Session> sessions_;  // Of the acceptor, while there is one.

@@ -41,8 +41,8 @@ struct Client {
   static Options ReadOptions(const keyway::ConfigReader& config) {
     return {static_cast<size_t>(config.Int("max_request_bytes")) + kKeyBytes};
   }
-  Client(const kw_host* host, const Options& options_given, int socket, const kw_caller& caller)
-      : options(options_given), stream(socket), asker(host, caller), watches(host, caller) {}
+  Client(const kw_host* host, const Options& given, kw_connection* peer)
+      : options(given), stream(peer->socket), asker(host, peer->caller), watches(host, peer->caller) {}
   void Run();
   void End() { asker.Cancel(); }
 
@@ -307,10 +307,11 @@ void Client::Run() {
 
 constexpr kw_config_field kFields[] = {
     KEYWAY_LISTEN_FIELDS(6379),
+    KW_PORT_TLS_FIELD,
     {"max_request_bytes", "bytes(1KiB..512MiB)", nullptr, "Maximum size of a command."},
 };
 constexpr const char* kProvides[] = {KW_API, nullptr};
-constexpr const char* kNeeds[] = {KW_KERNEL, nullptr};
+constexpr const char* kNeeds[] = {KW_KERNEL, KW_IDENTITY, KW_CLOCK, KW_CONNECTIONS, KW_LOG, nullptr};
 constexpr kw_descriptor kDescriptor = keyway::Describe<keyway::ClientThreads<Client>>(
     {"org.example.api-redis", "0.1.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
 

@@ -21,6 +21,8 @@ pub mod needs {
     pub const kernel: &str = KW_KERNEL;
     /// `kw_identity` of the raw layer: the authenticators of the node, for `api` and `transport`.
     pub const identity: &str = KW_IDENTITY;
+    /// For [`Server::start`](crate::Server::start).
+    pub const connections: &str = KW_CONNECTIONS;
     /// `kw_samples` of the raw layer: all metrics of the node.
     pub const samples: &str = KW_SAMPLES;
     /// `kw_exposition` of the raw layer: their text, for `api`.

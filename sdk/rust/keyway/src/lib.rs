@@ -30,6 +30,7 @@
 pub mod admission;
 pub mod api;
 pub mod authenticator;
+mod connection;
 pub mod directory;
 mod error;
 pub mod host;
@@ -42,16 +43,19 @@ pub mod login;
 pub mod observer;
 mod options;
 mod plugin;
+mod relay;
 pub mod request_observer;
 mod server;
 pub mod session;
 #[rustfmt::skip]
 pub mod sys;
+mod tls;
 pub mod transport;
 mod watch;
 mod worker;
 pub mod wrapper;
 
+pub use connection::Connection;
 pub use error::{Code, Completion, Error, Result};
 pub use host::Host;
 pub use options::{Faults, Options};

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+use crate::connection::{ClientPort, Connection};
 use crate::error::catch;
-use crate::{Code, Error, Result};
+use crate::{Code, Error, Host, Result};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::io::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -12,6 +13,8 @@ use std::thread::{Builder, JoinHandle};
 pub struct Server {
     port: Arc<Port>,
     acceptor: Option<JoinHandle<()>>,
+    // The last reference must be dropped here, on the control thread.
+    _clients: Option<Arc<ClientPort>>,
 }
 
 struct Port {
@@ -25,31 +28,60 @@ extern "C" {
 }
 
 /// The descriptors from this one on are kept for the node's files: see `keyway/descriptors.h`.
-fn client_descriptors_max() -> i32 {
+pub(crate) fn client_descriptors_max() -> i32 {
     // SAFETY: it only reads RLIMIT_NOFILE.
     let all = unsafe { getdtablesize() };
     all - (all / 4).min(1 << 14)
 }
 
 impl Server {
-    /// `serve` gets each client with its address, in a thread of its own. When there are `clients_max`, others are
-    /// closed at once.
+    /// Calls `serve` for each client, in a thread of its own. Clients beyond `clients_max` are closed at once.
+    ///
+    /// With `use_tls`, the port serves only TLS if the member has a certificate for clients. It then identifies clients by
+    /// their certificates, and closes a connection whose certificate is revoked. `keywayctl disconnect` closes connections
+    /// too. The plugin needs `identity`, `clock`, `connections` and `log`.
+    pub fn start(
+        host: Host,
+        address: &str,
+        use_tls: bool,
+        clients_max: usize,
+        serve: impl Fn(&Connection) + Send + Sync + 'static,
+    ) -> Result<Server> {
+        let clients = Arc::new(ClientPort::new(host, use_tls)?);
+        let own = clients.clone();
+        Server::bind(address, clients_max, Some(clients), move |client, address| own.serve(client, address, &serve))
+    }
+
+    /// Like [`Server::start`], but for bare sockets. They bypass the member's client certificates and
+    /// `keywayctl disconnect`.
     pub fn listen(
         address: &str,
         clients_max: usize,
         serve: impl Fn(&TcpStream, SocketAddr) + Send + Sync + 'static,
+    ) -> Result<Server> {
+        Server::bind(address, clients_max, None, move |client, address| serve(client, address))
+    }
+
+    fn bind(
+        address: &str,
+        clients_max: usize,
+        clients: Option<Arc<ClientPort>>,
+        serve: impl Fn(&Arc<TcpStream>, SocketAddr) + Send + Sync + 'static,
     ) -> Result<Server> {
         let refused = |error| Error::new(Code::Unavailable, format!("cannot listen on {address}: {error}"));
         let listener = TcpListener::bind(address).map_err(refused)?;
         let port = Arc::new(Port { listener, is_stopping: AtomicBool::new(false) });
         let (own, serve) = (port.clone(), Arc::new(serve));
         let acceptor = Builder::new().name("acceptor".into()).spawn(move || own.accept_all(clients_max, serve))?;
-        Ok(Server { port, acceptor: Some(acceptor) })
+        Ok(Server { port, acceptor: Some(acceptor), _clients: clients })
     }
 }
 
 impl Port {
-    fn accept_all<F: Fn(&TcpStream, SocketAddr) + Send + Sync + 'static>(&self, clients_max: usize, serve: Arc<F>) {
+    fn accept_all<F>(&self, clients_max: usize, serve: Arc<F>)
+    where
+        F: Fn(&Arc<TcpStream>, SocketAddr) + Send + Sync + 'static,
+    {
         let mut clients: Vec<(Arc<TcpStream>, JoinHandle<()>)> = Vec::new();
         while !self.is_stopping.load(SeqCst) {
             let accepted = self.listener.accept();

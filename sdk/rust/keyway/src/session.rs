@@ -4,15 +4,17 @@
 //!
 //! The plugin needs `kernel`, `identity` and `clock`. The functions block, so they belong to the client's thread.
 //! `keyway/client_session.hpp` has the same logic for C++.
+use crate::connection::{Identity, Peer};
 use crate::host::needs;
 use crate::kernel::{Kernel, Range, Reply};
 use crate::sys::*;
 pub use crate::watch::Event;
 use crate::watch::Watch;
-use crate::{bytes, slice, Code, Error, Result};
+use crate::{bytes, slice, Code, Connection, Error, Host, Result};
 use std::ffi::c_void;
 use std::mem::size_of;
 use std::sync::mpsc::{channel, Sender};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A token is checked again after this time at the latest. The host notifies only plugins with live options of a change.
@@ -25,6 +27,7 @@ const TOKEN_CHECK_ONLY: &[u8] = b"check-only";
 pub struct Session {
     kernel: Kernel,
     address: String,
+    peer: Option<(Arc<Peer>, Identity)>, // The connection, and the identity of its certificate.
     login: Login,
     watch: Option<Watch>,
     next_refusal: Duration,
@@ -53,7 +56,17 @@ impl Session {
     /// The client is anonymous until it logs in. `address` appears in records, as in "10.0.0.7:40312".
     pub fn new(kernel: &Kernel, address: impl ToString) -> Session {
         let (kernel, address) = (kernel.clone(), address.to_string());
-        Session { kernel, address, login: ANONYMOUS, watch: None, next_refusal: Duration::ZERO, skipped_refusals: 0 }
+        let (login, next_refusal) = (ANONYMOUS, Duration::ZERO);
+        Session { kernel, address, peer: None, login, watch: None, next_refusal, skipped_refusals: 0 }
+    }
+
+    /// The client has the identity of its certificate, if any, while it is not logged in. `keywayctl top` and
+    /// `disconnect` know the connection by its current user.
+    pub fn for_connection(kernel: &Kernel, connection: &Connection) -> Session {
+        let mut session = Session::new(kernel, connection.address());
+        session.peer = Some((connection.peer.clone(), connection.identity.clone()));
+        session.log_out();
+        session
     }
 
     /// Ends the previous login and its watch, even if the new login fails.
@@ -66,10 +79,11 @@ impl Session {
         self.authenticate(KW_EVIDENCE_TOKEN, token, b"")
     }
 
-    /// Makes the client anonymous, and closes its watch.
+    /// Ends the login, and closes the watch.
     pub fn log_out(&mut self) {
         self.watch = None;
-        self.login = ANONYMOUS;
+        let Identity { kind, name } = self.peer.as_ref().map_or(Identity::ANONYMOUS, |(_, identity)| identity.clone());
+        self.set_login(Login { kind, name, ..ANONYMOUS });
     }
 
     /// [`Kernel::range`] as this client. After a login has become invalid, requests fail until the next one.
@@ -142,6 +156,13 @@ impl Session {
         self.observe(kw_observed { kind, code: code as i32, caller, subject, id, ..kw_observed::ZERO });
     }
 
+    fn set_login(&mut self, login: Login) {
+        if let Some((peer, _)) = &self.peer {
+            peer.set_user(&login.name);
+        }
+        self.login = login;
+    }
+
     fn now(&self) -> Duration {
         self.kernel.host().clock().mono()
     }
@@ -161,10 +182,11 @@ impl Session {
     fn authenticate(&mut self, kind: u32, primary: &[u8], secondary: &[u8]) -> Result<()> {
         self.log_out();
         let is_password = kind == KW_EVIDENCE_PASSWORD;
-        let mut record = kw_observed { kind: KW_OBSERVED_LOGIN as u16, caller: self.caller(), ..kw_observed::ZERO };
+        let caller = kw_caller { kind: KW_CALLER_ANONYMOUS, address: slice(self.address.as_bytes()), ..kw_caller::ZERO };
+        let mut record = kw_observed { kind: KW_OBSERVED_LOGIN as u16, caller, ..kw_observed::ZERO };
         let result = match self.identify(kind, primary, secondary, if is_password { KW_REQ_LOGIN } else { 0 }) {
             Ok(login) => {
-                self.login = login;
+                self.set_login(login);
                 Ok(())
             }
             // The reason is for the node's log, unless the authenticator has marked it as public.
@@ -176,8 +198,12 @@ impl Session {
         record.code = result.as_ref().map_or_else(|error| error.code as i32, |()| KW_OK);
         // The name of an external caller continues with its roles.
         let proven = self.login.name.split(|byte| *byte == 0).next().unwrap_or_default();
-        record.subject = slice(if result.is_err() && is_password { redact_token(primary) } else { proven });
-        if self.login.kind == KW_CALLER_EXTERNAL {
+        record.subject = slice(match result {
+            Ok(()) => proven,
+            Err(_) if is_password => redact_token(primary),
+            Err(_) => b"",
+        });
+        if result.is_ok() && self.login.kind == KW_CALLER_EXTERNAL {
             record.flags = KW_OBSERVED_EXTERNAL as u16;
             record.caller = kw_caller { kind: KW_CALLER_USER, name: record.subject, ..record.caller };
         }
@@ -210,7 +236,7 @@ impl Session {
             token_key: auth.token_key,
             ..kw_evidence::ZERO
         };
-        let (client, session) = self.call_identify(&evidence)?;
+        let (client, session) = call_identify(self.kernel.host(), &evidence)?;
         let is_token = client.flags & KW_CLIENT_PASSWORD_IS_TOKEN != 0;
         let token = match (is_password, is_token) {
             (false, _) => primary.to_vec(),
@@ -226,31 +252,13 @@ impl Session {
         Ok(Login { kind: client.kind, name, shown_at, token, check_at: holds.map(|holds| now + holds), is_used: false })
     }
 
-    /// Returns the identity and its session token, which may be empty.
-    fn call_identify(&self, evidence: &kw_evidence) -> Result<(kw_client, Vec<u8>)> {
-        let mut session: Vec<u8> = Vec::new();
-        let writer = kw_writer { this: (&mut session as *mut Vec<u8>).cast(), write: Some(append_session) };
-        let mut client = kw_client { size: size_of::<kw_client>() as u32, long_session: &writer, ..kw_client::ZERO };
-        let (sender, receiver) = channel::<Result<()>>();
-        let ctx = Box::into_raw(Box::new(sender)).cast();
-        let mut completion = kw_completion { done: Some(on_identified), ctx, ..kw_completion::ZERO };
-        let host = self.kernel.host();
-        // SAFETY: the type is that of the service. The arguments live until on_identified() has sent the result.
-        unsafe {
-            let identify = host.service::<kw_identity>(needs::identity).identify.expect("the host has ABI 1.2");
-            let code = identify(host.raw(), evidence, &mut client, &mut completion);
-            if code != KW_PENDING {
-                on_identified(&mut completion, code, std::ptr::null());
-            }
-        }
-        receiver.recv().expect("the host completes every call")?;
-        session.extend(client.session.text[..client.session.len as usize].iter().map(|c| *c as u8));
-        Ok((client, session))
-    }
-
     /// Checks the token again if that is due, and closes the watch of an identity that has changed. It fails only if the
     /// authenticators cannot decide now.
     fn check_login(&mut self, is_use: bool) -> Result<()> {
+        // A closed connection may still have unread requests.
+        if self.peer.as_ref().map_or(false, |(peer, _)| peer.is_closed()) {
+            return Err(Error::new(Code::Unavailable, "the connection is closed"));
+        }
         self.login.is_used |= is_use;
         if self.login.check_at.map_or(true, |at| self.now() < at) {
             return Ok(());
@@ -268,9 +276,30 @@ impl Session {
         if (checked.kind, &checked.name) != (self.login.kind, &self.login.name) {
             self.watch = None;
         }
-        self.login = checked;
+        self.set_login(checked);
         Ok(())
     }
+}
+
+/// Returns the identity and its session token, which may be empty.
+pub(crate) fn call_identify(host: Host, evidence: &kw_evidence) -> Result<(kw_client, Vec<u8>)> {
+    let mut session: Vec<u8> = Vec::new();
+    let writer = kw_writer { this: (&mut session as *mut Vec<u8>).cast(), write: Some(append_session) };
+    let mut client = kw_client { size: size_of::<kw_client>() as u32, long_session: &writer, ..kw_client::ZERO };
+    let (sender, receiver) = channel::<Result<()>>();
+    let ctx = Box::into_raw(Box::new(sender)).cast();
+    let mut completion = kw_completion { done: Some(on_identified), ctx, ..kw_completion::ZERO };
+    // SAFETY: the type is that of the service. The arguments live until on_identified() has sent the result.
+    unsafe {
+        let identify = host.service::<kw_identity>(needs::identity).identify.expect("the host has ABI 1.2");
+        let code = identify(host.raw(), evidence, &mut client, &mut completion);
+        if code != KW_PENDING {
+            on_identified(&mut completion, code, std::ptr::null());
+        }
+    }
+    receiver.recv().expect("the host completes every call")?;
+    session.extend(client.session.text[..client.session.len as usize].iter().map(|c| *c as u8));
+    Ok((client, session))
 }
 
 fn is_refusal(error: &Error) -> bool {

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // @NAME@: an access policy. Only the members of a group or a role may read or change the keys under a prefix.
+//
+// The stored user root and the member's backups are exempt. A caller who may change users, roles or settings can gain
+// access, and this policy does not stop that. Each member enforces only its own plugins, so configure it on all of them.
 #include <memory>
 #include <string>
 #include <string_view>

@@ -7,6 +7,12 @@
  *     GET KEY            VALUE, or (none)
  *     DEL KEY            OK
  *
+ * If the member has a certificate for clients, the port serves only TLS, and verifies client certificates as the etcd API
+ * does. Otherwise, and with tls = "off", keys and values cross the network in clear text. While authentication is
+ * disabled, every accepted client may read and write all keys. Values are sent as they are, so a value with a line break
+ * looks like several responses: encode values if other clients write such data.
+ *
+ * The protocol has no login, so while authentication is enabled, a client needs a certificate that names a user.
  * Each client has a thread, which blocks on the kernel. keyway/kernel.h lists the other requests. */
 #define _GNU_SOURCE /* For accept4(). */
 #include <arpa/inet.h>
@@ -21,6 +27,7 @@
 #include <unistd.h>
 
 #include "keyway/cancel.h"
+#include "keyway/client_port.h"
 #include "keyway/descriptors.h"
 #include "keyway/entry.h"
 #include "keyway/error.h"
@@ -35,6 +42,8 @@ struct client {
   pthread_t thread;
   int socket; /* -1 if the slot is free. Its thread is joined when the slot is reused, or in stop(). */
   int has_thread, is_over;
+  char address[32];
+  kw_connection connection; /* It has the socket for plain text, and the client's identity. */
   kw_request *asked; /* A pending request to the kernel. */
 };
 
@@ -43,7 +52,8 @@ struct api {
   const kw_host *host;
   const kw_kernel *kernel;
   char listen[64];
-  int listener;
+  int has_tls, listener;
+  kw_port port;
   pthread_t acceptor;
   pthread_mutex_t mutex; /* Guards the fields below. */
   int is_stopping;
@@ -73,7 +83,7 @@ static void ask(struct client *client, kw_request *request, struct question *que
   struct api *const api = client->api;
   memset(question, 0, sizeof *question);
   sem_init(&question->answered, 0, 0);
-  request->caller.kind = KW_CALLER_ANONYMOUS;
+  request->caller = client->connection.caller;
   request->done = on_done;
   request->ctx = question;
   pthread_mutex_lock(&api->mutex);
@@ -93,7 +103,7 @@ static void ask(struct client *client, kw_request *request, struct question *que
 static int say(const struct client *client, const void *bytes, size_t count) {
   const char *from = bytes;
   while (count != 0) {
-    const ssize_t sent = send(client->socket, from, count, MSG_NOSIGNAL);
+    const ssize_t sent = send(client->connection.socket, from, count, MSG_NOSIGNAL);
     if (sent <= 0) return 0;
     from += sent;
     count -= (size_t)sent;
@@ -145,10 +155,10 @@ static int answer(struct client *client, char *line) {
   return say(client, kHelp, sizeof kHelp - 1);
 }
 
-static void *serve(void *self) {
-  struct client *const client = self;
+static void answer_all(struct client *client) {
   char *const line = malloc(LINE_BYTES_MAX);
-  FILE *const in = fdopen(dup(client->socket), "r");
+  const int copy = fcntl(client->connection.socket, F_DUPFD_CLOEXEC, 0);
+  FILE *const in = copy < 0 ? NULL : fdopen(copy, "r");
   while (line != NULL && in != NULL && fgets(line, LINE_BYTES_MAX, in) != NULL) {
     char *const end = line + strcspn(line, "\r\n");
     if (*end == '\0') break; /* The line is too long or incomplete. */
@@ -156,8 +166,15 @@ static void *serve(void *self) {
     if (!answer(client, line)) break;
   }
   if (in != NULL) fclose(in);
+  if (in == NULL && copy >= 0) close(copy);
   free(line);
-  shutdown(client->socket, SHUT_RDWR);
+}
+
+static void *serve(void *self) {
+  struct client *const client = self;
+  if (kw_connection_open(&client->connection, &client->api->port, client->socket, client->address, NULL, NULL))
+    answer_all(client);
+  kw_connection_finish(&client->connection);
   pthread_mutex_lock(&client->api->mutex);
   client->is_over = 1;
   pthread_mutex_unlock(&client->api->mutex);
@@ -176,7 +193,10 @@ static void *accept_all(void *self) {
   struct api *const api = self;
   for (;;) {
     struct client *place = NULL;
-    const int socket = accept4(api->listener, NULL, NULL, SOCK_CLOEXEC);
+    struct sockaddr_in peer;
+    socklen_t peer_size = sizeof peer;
+    char host[INET_ADDRSTRLEN];
+    const int socket = accept4(api->listener, (struct sockaddr *)&peer, &peer_size, SOCK_CLOEXEC);
     if (socket < 0 && errno == EINVAL) return NULL; /* stop() has shut down the socket. */
     if (socket < 0) {
       usleep(10000); /* For example, no file descriptor is free. */
@@ -195,6 +215,8 @@ static void *accept_all(void *self) {
       join(place);
       place->api = api;
       place->socket = socket;
+      inet_ntop(AF_INET, &peer.sin_addr, host, sizeof host);
+      snprintf(place->address, sizeof place->address, "%s:%u", host, (unsigned)ntohs(peer.sin_port));
       place->has_thread = pthread_create(&place->thread, NULL, serve, place) == 0;
     }
     if (place == NULL || !place->has_thread) close(socket);
@@ -213,13 +235,21 @@ static int32_t start(kw_plugin *plugin, kw_error *error) {
   *colon = ':';
   if (!is_address) return kw_fail(error, KW_INVALID_ARGUMENT, "listen: expected an IPv4 address and a port");
   api->kernel = api->host->get(api->host, KW_KERNEL);
+  kw_port_init(&api->port, api->host);
+  const int32_t code = api->has_tls ? kw_port_enable_tls(&api->port, error) : KW_OK;
+  if (code != KW_OK) {
+    kw_port_destroy(&api->port);
+    return code;
+  }
   api->listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   setsockopt(api->listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   if (bind(api->listener, (const struct sockaddr *)&address, sizeof address) != 0 ||
       listen(api->listener, 128) != 0 || pthread_create(&api->acceptor, NULL, accept_all, api) != 0) {
     close(api->listener);
+    kw_port_destroy(&api->port);
     return kw_fail(error, KW_UNAVAILABLE, "listen: the port is in use, or not allowed");
   }
+  kw_port_attach(&api->port);
   return KW_OK;
 }
 
@@ -236,6 +266,7 @@ static void stop(kw_plugin *plugin) {
   }
   pthread_mutex_unlock(&api->mutex);
   for (size_t i = 0; i < CLIENTS_MAX; ++i) join(&api->clients[i]);
+  kw_port_destroy(&api->port);
 }
 
 /* ---- the plugin ---------------------------------------------------------------------------------- */
@@ -255,6 +286,8 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
   struct api *const made = calloc(1, sizeof *made);
   if (made == NULL) return kw_fail(error, KW_RESOURCE_EXHAUSTED, "create: out of memory");
   for (size_t i = 0; i < item_count; ++i) {
+    if (strcmp(items[i].key, "tls") == 0)
+      made->has_tls = items[i].value.len != 3 || memcmp(items[i].value.ptr, "off", 3) != 0;
     if (strcmp(items[i].key, "listen") != 0) continue;
     snprintf(made->listen, sizeof made->listen, "%.*s", (int)items[i].value.len,
              (const char *)items[i].value.ptr);
@@ -267,7 +300,9 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
 }
 
 static const kw_config_field FIELDS[] = {
-    {"listen", "string", "127.0.0.1:7000", "IPv4 address and port on which to accept clients."}};
+    {"listen", "string", "127.0.0.1:7000", "IPv4 address and port on which to accept clients."},
+    KW_PORT_TLS_FIELD};
 
-KW_PLUGIN(PLUGIN_ID, "@NAME@", "0.1.0", "Apache-2.0", "alpha", (KW_API), (KW_KERNEL), .fields = FIELDS,
-          .field_count = 1, .create = create)
+KW_PLUGIN(PLUGIN_ID, "@NAME@", "0.1.0", "Apache-2.0", "alpha", (KW_API),
+          (KW_KERNEL, KW_IDENTITY, KW_CLOCK, KW_CONNECTIONS, KW_LOG), .fields = FIELDS,
+          .field_count = sizeof FIELDS / sizeof *FIELDS, .create = create)

@@ -10,10 +10,13 @@
 //     DEL KEY              OK
 //     WATCH KEY            OK, then PUT VALUE or DEL for each change, until the next request
 //
-// The protocol has no TLS, so passwords cross the network in clear text. Add TLS before you listen beyond 127.0.0.1.
+// If the member has a certificate for clients, the port serves only TLS, and verifies client certificates as the etcd API
+// does. Otherwise, and with tls = "off", passwords and values cross the network in clear text. While authentication is
+// disabled, every accepted client may read and write all keys. Values are sent as they are, so a value with a line break
+// looks like several responses: encode values if other clients write such data.
 //
-// Each client has a thread. Send all its requests through its ClientSession, which checks the login again when
-// needed and writes the audit records.
+// Each client has a thread. Send all its requests through its ClientSession, which starts as the user of the
+// client's certificate, checks a login again when needed, and writes the audit records.
 #include <poll.h>
 
 #include <algorithm>
@@ -44,8 +47,8 @@ class Client {
   struct Options {};
   static Options ReadOptions(const ConfigReader&) { return {}; }
 
-  Client(const kw_host* host, const Options&, int socket, const kw_caller& caller)
-      : stream_(socket), session_(host, caller) {}
+  Client(const kw_host* host, const Options&, kw_connection* connection)
+      : stream_(connection->socket), session_(host, connection) {}
   void Run() {
     while (true) {
       const size_t end = stream_.input().find('\n');
@@ -111,9 +114,9 @@ class Client {
   ClientSession session_;
 };
 
-constexpr kw_config_field kFields[] = {KEYWAY_LISTEN_FIELDS(7000)};
+constexpr kw_config_field kFields[] = {KEYWAY_LISTEN_FIELDS(7000), KW_PORT_TLS_FIELD};
 constexpr const char* kProvides[] = {KW_API, nullptr};
-constexpr const char* kNeeds[] = {KW_KERNEL, KW_IDENTITY, KW_CLOCK, nullptr};
+constexpr const char* kNeeds[] = {KW_KERNEL, KW_IDENTITY, KW_CLOCK, KW_CONNECTIONS, KW_LOG, nullptr};
 constexpr kw_descriptor kDescriptor =
     Describe<ClientThreads<Client>>({"@NAME@", "0.1.0", "Apache-2.0", "alpha"}, kProvides, kNeeds, kFields);
 

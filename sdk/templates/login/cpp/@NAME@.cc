@@ -6,6 +6,10 @@
 //     # name  password         groups
 //     bob     password-of-bob  dev,ops
 //
+// Each login reads the member's own copy of the file. The host does not ask again during a session, so a deleted user, an old
+// password or a removed group keeps its access until the session ends. Sessions therefore last one minute, after which
+// clients log in again. A longer lifetime means fewer logins and a slower revocation.
+//
 // Test it with: keywayctl plugin test build/@NAME@.so --login bob:password-of-bob
 #include <chrono>
 #include <memory>
@@ -24,7 +28,7 @@ namespace {
 
 using namespace keyway;  // NOLINT(google-build-using-namespace)
 
-constexpr std::chrono::nanoseconds kSessionLifetime = std::chrono::hours(1);
+constexpr std::chrono::nanoseconds kSessionLifetime = std::chrono::minutes(1);
 constexpr size_t kFileBytesMax = 1 << 20;
 
 struct User {

@@ -4,7 +4,10 @@
  *
  *     keyway_requests_total{kind="put"} 1200
  *
- * keyway/observer.h defines the samples. */
+ * keyway/observer.h defines the samples.
+ *
+ * The page is not in Prometheus's format, and label values are not escaped. A member serves only its first [[metrics]]
+ * plugin, so put this one first only if nothing scrapes /metrics. */
 #include <stdio.h>
 #include <string.h>
 

@@ -5,6 +5,9 @@
 //     keyway_requests_total{kind="put"} 1200
 //
 // keyway/observer.h defines the samples. The option `prefix` is live: it can change without a restart.
+//
+// The page is not in Prometheus's format, and label values are not escaped. A member serves only its first [[metrics]]
+// plugin, so put this one first only if nothing scrapes /metrics.
 #include <charconv>
 #include <memory>
 #include <numeric>

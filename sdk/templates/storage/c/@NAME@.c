@@ -4,7 +4,10 @@
  *
  * A table is a sorted array of pairs. A view shares the arrays that existed when it was opened, and a
  * write copies a shared array. This suits about 100,000 keys. To wrap another store, replace struct table
- * and the functions that use it. keyway/kv_store.h defines each function and its thread. */
+ * and the functions that use it. keyway/kv_store.h defines each function and its thread.
+ *
+ * The data must fit in memory, and the member's memory limit does not bound it. The engine cannot open the directory of
+ * another engine, so move existing data with a backup or by replacing members. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>

@@ -6,6 +6,9 @@
 // existed when it was opened. To wrap another store, replace Tables and the functions that use it.
 // keyway/store_plugin.hpp lists the methods, and keyway/kv_store.h defines their contract. keyway/store_adapter.hpp has
 // range deletion and sync for a library that lacks them.
+//
+// The data must fit in memory, and the member's memory limit does not bound it. The engine cannot open the directory of
+// another engine, so move existing data with a backup or by replacing members.
 #include <array>
 #include <cstring>
 #include <memory>

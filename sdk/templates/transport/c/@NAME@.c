@@ -6,7 +6,10 @@
  *     handshake   struct hello and the cluster token; acknowledged with one byte
  *     frame       struct frame_head and the payload; a ping is acknowledged with one byte
  *
- * keyway/transport.h defines each function and its thread. */
+ * keyway/transport.h defines each function and its thread.
+ *
+ * The transport ignores the member's peer certificates. Data and the cluster token cross the network in clear text,
+ * and anyone who knows that token can act as a member. All members of a cluster need the same transport. */
 #define _GNU_SOURCE /* For accept4(). */
 #include <arpa/inet.h>
 #include <errno.h>

@@ -7,6 +7,9 @@
 //     frame       FrameHead and the payload; a ping is acknowledged with one byte
 //
 // keyway/transport.h defines each function and its thread.
+//
+// The transport ignores the member's peer certificates. Data and the cluster token cross the network in clear text,
+// and anyone who knows that token can act as a member. All members of a cluster need the same transport.
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/eventfd.h>

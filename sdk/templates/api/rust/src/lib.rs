@@ -9,16 +9,18 @@
 //!     DEL KEY              OK
 //!     WATCH KEY            OK, then PUT VALUE or DEL for each change, until the next request
 //!
-//! The protocol has no TLS, so passwords cross the network in clear text. Add TLS before you listen beyond 127.0.0.1.
+//! If the member has a certificate for clients, the port serves only TLS, and verifies client certificates as the etcd API
+//! does. Otherwise, and with tls = "off", passwords and values cross the network in clear text. While authentication is
+//! disabled, every accepted client may read and write all keys. Values are sent as they are, so a value with a line break
+//! looks like several responses: encode values if other clients write such data.
 //!
-//! Each client has a thread, which blocks on the kernel. Send all its requests through its `Session`, which checks the
-//! login again when needed and writes the audit records.
+//! Each client has a thread, which blocks on the kernel. Send all its requests through its `Session`, which starts as the
+//! user of the client's certificate, checks a login again when needed, and writes the audit records.
 use keyway::api::Api;
 use keyway::kernel::{Kernel, Range};
 use keyway::session::Session;
-use keyway::{Code, Host, Options, Plugin, Result, Server};
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::TcpStream;
+use keyway::{Code, Connection, Host, Options, Plugin, Result, Server};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::time::Duration;
 
 const CLIENTS_MAX: usize = 1000;
@@ -39,15 +41,17 @@ impl Plugin for Lines {
     fn start(host: Host, options: &Options) -> Result<Lines> {
         let kernel = Kernel::new(host);
         let own = kernel.clone();
-        let serve = move |client: &TcpStream, address| {
-            let _ = converse(client, Session::new(&own, address)); // An error means that the client has disconnected.
+        let serve = move |client: &Connection| {
+            // An error means that the client has disconnected.
+            let _ = converse(client, Session::for_connection(&own, client));
         };
-        Ok(Lines { kernel, _server: Server::listen(options.text("listen"), CLIENTS_MAX, serve)? })
+        let use_tls = options.text("tls") != "off";
+        Ok(Lines { kernel, _server: Server::start(host, options.text("listen"), use_tls, CLIENTS_MAX, serve)? })
     }
 }
 impl Api for Lines {}
 
-fn converse(mut client: &TcpStream, mut session: Session) -> std::io::Result<()> {
+fn converse(mut client: &Connection, mut session: Session) -> std::io::Result<()> {
     let mut input = BufReader::new(client);
     loop {
         let mut line = Vec::new();
@@ -89,14 +93,8 @@ fn answer(line: &[u8], session: &mut Session) -> Result<Vec<u8>> {
 }
 
 /// Sends the changes of the watch until it ends, or the client sends more or disconnects.
-fn send_events(mut client: &TcpStream, session: &mut Session) -> std::io::Result<()> {
-    loop {
-        client.set_nonblocking(true)?;
-        let is_idle = matches!(client.peek(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock);
-        client.set_nonblocking(false)?;
-        if !is_idle {
-            return Ok(());
-        }
+fn send_events(mut client: &Connection, session: &mut Session) -> std::io::Result<()> {
+    while !client.has_input() {
         let events = match session.take_events(INPUT_POLL_INTERVAL) {
             Ok(events) => events,
             Err(error) => return client.write_all(format!("ERROR {}\n", error.text).as_bytes()),
@@ -106,6 +104,7 @@ fn send_events(mut client: &TcpStream, session: &mut Session) -> std::io::Result
             client.write_all(&[kind, event.record().value, b"\n"].concat())?;
         }
     }
+    Ok(())
 }
 
 keyway::plugin! {
@@ -113,9 +112,11 @@ keyway::plugin! {
     id: "@NAME@",
     stability: "alpha",
     provides: [api],
-    needs: [kernel, identity, clock],
+    needs: [kernel, identity, clock, connections, log],
     options: {
         /// Address and port on which to accept clients.
         listen: "string" = "127.0.0.1:7000",
+        /// auto: serve TLS and verify client certificates if the member has a certificate for clients. off: serve plain text.
+        tls: "enum(auto|off)" = "auto",
     }
 }

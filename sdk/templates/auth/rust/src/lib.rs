@@ -8,40 +8,89 @@
 //! A line with groups names an external identity, which needs no stored user. The option group_roles maps its groups
 //! to roles. A token that is not in the file goes to the node's next authenticator.
 //!
+//! The plugin follows the file without a restart. A deleted token stops working within two seconds, also on open
+//! connections. A missing file has no tokens, and a malformed line is logged and skipped. Each member reads its own file, so
+//! change it on all of them. Tokens never expire, and cross the network in clear text unless the client port has TLS.
+//!
 //! This plugin only identifies the caller. The cluster stores the permissions (`keywayctl user`, `keywayctl
 //! role`). `keyway::authenticator` describes the other kinds of evidence: certificates and passwords.
 use keyway::authenticator::{Authenticator, Evidence, ExternalIdentity, Principal, Question};
 use keyway::sys::{KW_AUTH_CHAINS, KW_AUTH_EXTERNAL, KW_EVIDENCE_TOKEN};
-use keyway::{Code, Error, Host, Options, Plugin, Result};
+use keyway::{Code, Error, Faults, Host, Options, Plugin, Result, Worker};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-/// How long the host may cache a result.
-const HOLDS: Duration = Duration::from_secs(60);
+/// How long a connection may cache a result.
+const HOLDS: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Each token with its user and groups.
-struct Tokens(Vec<(String, String, Vec<String>)>);
+/// A token with its user and groups.
+type Token = (String, String, Vec<String>);
+/// The text of the file, or why it cannot be read.
+type Contents = std::result::Result<String, String>;
+
+struct Tokens {
+    list: Arc<RwLock<Vec<Token>>>,
+    _follower: Worker, // It has its own thread, because authenticate() must not wait for the disk.
+}
+
+fn read_file(path: &str) -> Contents {
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Returns the valid lines, and the first fault.
+fn parse_tokens(contents: &Contents) -> (Vec<Token>, Option<String>) {
+    let (mut tokens, mut fault) = (Vec::new(), contents.clone().err());
+    let text = contents.as_deref().unwrap_or("").trim_start_matches('\u{feff}'); // Some editors write this mark.
+    for (index, line) in text.lines().enumerate() {
+        let line = line.split('#').next().unwrap_or("");
+        let is_utf8 = !line.contains(['\0', char::REPLACEMENT_CHARACTER]);
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [] => {}
+            [token, user] if is_utf8 => tokens.push((token.into(), user.into(), Vec::new())),
+            [token, user, groups] if is_utf8 => {
+                tokens.push((token.into(), user.into(), groups.split(',').map(String::from).collect()))
+            }
+            _ => fault = fault.or_else(|| Some(format!("line {}: expected TOKEN USER [GROUP,...] in UTF-8", index + 1))),
+        }
+    }
+    (tokens, fault)
+}
 
 impl Plugin for Tokens {
-    fn start(_host: Host, options: &Options) -> Result<Tokens> {
-        let file = options.text("file");
-        let text = std::fs::read_to_string(file)
-            .map_err(|error| Error::new(Code::InvalidArgument, format!("file: {file}: {error}")))?;
-        let mut tokens = Vec::new();
-        for (number, line) in text.lines().enumerate() {
-            let words: Vec<&str> = line.split('#').next().unwrap_or("").split_whitespace().collect();
-            match words[..] {
-                [] => {}
-                [token, user] => tokens.push((token.into(), user.into(), Vec::new())),
-                [token, user, groups] => {
-                    tokens.push((token.into(), user.into(), groups.split(',').map(String::from).collect()))
-                }
-                _ => {
-                    let text = format!("file: {file}:{}: expected TOKEN USER [GROUP,...]", number + 1);
-                    return Err(Error::new(Code::InvalidArgument, text));
-                }
-            }
+    fn check(options: &Options, faults: &mut Faults<'_>) {
+        if let (_, Some(fault)) = parse_tokens(&read_file(options.text("file"))) {
+            faults.add("file", fault);
         }
-        Ok(Tokens(tokens))
+    }
+
+    fn start(host: Host, options: &Options) -> Result<Tokens> {
+        let path = options.text("file").to_owned();
+        let mut seen = read_file(&path);
+        let list = match parse_tokens(&seen) {
+            (tokens, None) => Arc::new(RwLock::new(tokens)),
+            (_, Some(fault)) => return Err(Error::new(Code::InvalidArgument, format!("{path}: {fault}"))),
+        };
+        let (shared, log, mut is_loaded) = (list.clone(), host.log(), true);
+        let follow_file = move || {
+            let contents = read_file(&path);
+            // The file may still be being written, so a change counts only when two reads agree.
+            if contents != seen {
+                (seen, is_loaded) = (contents, false);
+            } else if !std::mem::replace(&mut is_loaded, true) {
+                let (tokens, fault) = parse_tokens(&seen);
+                let count = tokens.len();
+                *shared.write().unwrap() = tokens;
+                if let Some(fault) = fault {
+                    log.error("token_file_invalid", &[("file", &path), ("error", &fault)]);
+                }
+                log.info("token_file_loaded", &[("file", &path), ("tokens", &count)]);
+            }
+        };
+        Ok(Tokens { list, _follower: Worker::every("token-file", POLL_INTERVAL, follow_file)? })
     }
 }
 
@@ -58,7 +107,8 @@ impl Authenticator for Tokens {
             Evidence::Token { token, .. } => token,
             _ => &[],
         };
-        match self.0.iter().filter(|(token, ..)| is_same(token.as_bytes(), shown)).last().cloned() {
+        let found = self.list.read().unwrap().iter().filter(|each| is_same(each.0.as_bytes(), shown)).last().cloned();
+        match found {
             None => question.pass("other: the token is not in the token file"),
             Some((_, name, groups)) if groups.is_empty() => {
                 question.answer(Ok(Principal { name, shown_at: 0, holds: HOLDS }))
@@ -75,7 +125,7 @@ keyway::plugin! {
     id: "@NAME@",
     stability: "alpha",
     provides: [authenticator],
-    needs: [],
+    needs: [log],
     options: {
         /// File with one token, its user and optional groups on each line.
         file: "path",

@@ -7,12 +7,16 @@
 //! bob     password-of-bob  dev,ops
 //! ```
 //!
+//! Each login reads the member's own copy of the file. The host does not ask again during a session, so a deleted user, an old
+//! password or a removed group keeps its access until the session ends. Sessions therefore last one minute, after which
+//! clients log in again. A longer lifetime means fewer logins and a slower revocation.
+//!
 //! Test it with `keywayctl plugin test target/release/lib@ID@.so --login bob:password-of-bob`.
 use keyway::login::{Credentials, Identity, Login, Verdict};
 use keyway::{Code, Error, Faults, Host, Options, Plugin, Result};
 use std::time::Duration;
 
-const SESSION_LIFETIME: Duration = Duration::from_secs(3600);
+const SESSION_LIFETIME: Duration = Duration::from_secs(60);
 
 struct Directory {
     file: String,
@@ -41,7 +45,7 @@ impl Login for Directory {
     fn login(&self, given: &Credentials) -> Result<Verdict> {
         let text = std::fs::read_to_string(&self.file)
             .map_err(|error| Error::new(Code::Unavailable, format!("{}: {error}", self.file)))?;
-        for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
+        for line in text.trim_start_matches('\u{feff}').lines().filter(|line| !line.trim_start().starts_with('#')) {
             let mut words = line.split_whitespace();
             let password = match (words.next(), words.next()) {
                 (Some(name), Some(password)) if name == given.name => password,
@@ -50,7 +54,7 @@ impl Login for Directory {
             if !is_same(password.as_bytes(), given.password) {
                 return Ok(Verdict::Refused("wrong password".into()));
             }
-            let groups = words.flat_map(|list| list.split(',')).map(String::from).collect();
+            let groups = words.take(1).flat_map(|list| list.split(',')).map(String::from).collect();
             return Ok(Verdict::Accepted(Identity {
                 name: given.name.into(),
                 groups,

@@ -2,6 +2,9 @@
 //! @NAME@: renders a node's metrics as readable lines, served at /metrics on the client port:
 //!
 //!     keyway_requests_total{kind="put"} 1200
+//!
+//! The page is not in Prometheus's format, and label values are not escaped. A member serves only its first [[metrics]]
+//! plugin, so put this one first only if nothing scrapes /metrics.
 use keyway::live::Live;
 use keyway::observer::{Observer, Sample, Value};
 use keyway::{Faults, Host, Options, Plugin, Result};

@@ -3,6 +3,9 @@
 //!
 //! A view shares the tables that existed when it was opened, and a write copies a shared table. This suits
 //! about 100,000 keys. `keyway::kv_store` defines each function and its thread.
+//!
+//! The data must fit in memory, and the member's memory limit does not bound it. The engine cannot open the directory of
+//! another engine, so move existing data with a backup or by replacing members.
 use keyway::journal::Journal;
 use keyway::kv_store::{Change, Changes, KvStore, Pairs, Stats, View, TABLE_COUNT};
 use keyway::{Host, Options, Plugin, Result};

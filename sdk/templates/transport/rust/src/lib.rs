@@ -6,6 +6,9 @@
 //! acknowledged with one byte. A frame is a u64 sender, a u32 lane, a u32 length, a u32 CRC-32C of those
 //! fields and the payload, and then the payload. A frame on the PING lane is acknowledged with one byte.
 //! `keyway::transport` defines each function.
+//!
+//! The transport ignores the member's peer certificates. Data and the cluster token cross the network in clear text,
+//! and anyone who knows that token can act as a member. All members of a cluster need the same transport.
 use keyway::host::Log;
 use keyway::journal::crc32c;
 use keyway::sys::kw_transport_stats;
