@@ -177,5 +177,16 @@ TEST_F(ClientThreadsTest, StopsWithClientsThatWaitForAnAnswer) {
   EXPECT_EQ(kernel_.held(), 0);
 }
 
+TEST(ClientPort, MatchesAddressesAgainstNetworks) {
+  for (const char* network : {"10.1.2.3", "10.0.0.0/8", "10.1.2.2/31", "0.0.0.0/0", "::ffff:10.1.2.3"}) {
+    EXPECT_TRUE(kw_port_is_in_network("10.1.2.3:7", Slice(network))) << network;
+    EXPECT_TRUE(kw_port_is_in_network("[::ffff:10.1.2.3]:7", Slice(network))) << network;
+  }
+  for (const char* network : {"10.1.2.30", "10.1.2.0/31", "::/0", "unix", "10.1.2.3/", "10.1.2.3/33", "10.1.2.3/8x"})
+    EXPECT_FALSE(kw_port_is_in_network("10.1.2.3:7", Slice(network))) << network;
+  EXPECT_TRUE(kw_port_is_in_network("[fd00::1]:7", Slice("fd00::/8")));
+  EXPECT_FALSE(kw_port_is_in_network("[fd00::1]:7", Slice("0.0.0.0/0")));
+}
+
 }  // namespace
 }  // namespace keyway

@@ -11,20 +11,22 @@ import re
 import resource
 import shutil
 import socket
+import ssl
 import subprocess
 import textwrap
+import threading
 import urllib.request
 import xml.etree.ElementTree as ElementTree
 
 import pytest
 
-from harness import paths
-from harness.auth import enable_auth, log_in
+from harness import paths, pki
+from harness.auth import enable_auth, log_in, put
 from harness.busy_machine import LOW_PRIORITY
-from harness.client import rpc
+from harness.client import grpc, rpc
 from harness.cluster import free_port, wait_until
 from harness.compiler_cache import make_cache_variables
-from harness.ctl import ctl_at
+from harness.ctl import ctl_at, run_keywayctl
 from harness.manual import read_blocks, read_steps
 from harness.observers import audit
 from harness.versions import run_ctl
@@ -99,12 +101,12 @@ def start(built, make_cluster, kind):
     if kind == "etcd":
         pytest.skip("about Keyway's plugins")
 
-    def begin(plugin, language, section, size=1, options=""):
+    def begin(plugin, language, section, size=1, options="", **cluster_options):
         library = built.get((plugin, language))
         if library is None:
             pytest.skip("cargo is missing")
         assert isinstance(library, pathlib.Path), library
-        cluster = make_cluster(size, start=False)
+        cluster = make_cluster(size, start=False, **cluster_options)
         for node in cluster:
             node.config = configured(node.config(), section, f'plugin = "{library}"\n{options}')
         return cluster.start()
@@ -279,7 +281,7 @@ def test_a_new_transport_carries_a_cluster_through_the_loss_of_its_leader(start,
 @of_kind("api")
 def test_a_new_api_shares_its_data_with_etcd_clients(start, language):
     port = free_port()
-    node = start("api", language, "[[api]]", options=f'listen = "127.0.0.1:{port}"').one
+    node = start("api", language, "[[api]]", options=f'listen = "127.0.0.1:{port}"', tls="0").one
     with socket.create_connection(("127.0.0.1", port), 90) as client, client.makefile("rw") as lines:
 
         def ask(line):
@@ -315,8 +317,11 @@ def test_only_valid_urls_of_the_etcd_api_are_advertised(built, make_cluster, key
 class LineClient:
     """A connection to the API template."""
 
-    def __init__(self, port, stack):
-        connection = stack.enter_context(socket.create_connection(("127.0.0.1", port), 90))
+    def __init__(self, port, stack, context=None, source="127.0.0.1"):
+        connection = stack.enter_context(socket.create_connection(("127.0.0.1", port), 90, (source, 0)))
+        if context is not None:
+            connection = stack.enter_context(context.wrap_socket(connection, server_hostname="127.0.0.1"))
+        self.socket = connection
         self.lines = stack.enter_context(connection.makefile("rw"))
 
     def read(self):
@@ -328,13 +333,115 @@ class LineClient:
         return self.read()
 
 
+def ctl_over_tls(node, *arguments, code=0):
+    flags = [f"--endpoints={node.client_url}", *node.cluster.client_files.ctl_arguments()]
+    return run_keywayctl(*flags, *arguments, code=code).stdout
+
+
+def is_refused(port, context):
+    """Returns whether a new connection ends without an answer."""
+    try:
+        with contextlib.ExitStack() as stack:
+            return LineClient(port, stack, context).ask("GET a1") == ""
+    except (ssl.SSLError, ConnectionError, UnicodeDecodeError):  # A client without TLS may read an alert.
+        return True
+
+
+@of_kind("api")
+def test_a_new_api_enforces_the_members_certificates(start, language, tmp_path):
+    port, authorities = free_port(), pki.Pki(tmp_path / "pki", days=365)
+    node = start("api", language, "[[api]]", options=f'listen = "0.0.0.0:{port}"', pki=authorities).one
+    authority = authorities.authority
+    node.client.put(b"a1", b"private")
+    assert is_refused(port, None)
+    for certificate in (None, authorities.issue("root", authority=authorities.members)):
+        assert is_refused(port, pki.ClientFiles(authority.cert, certificate).context())
+    node.wait_for_log("api_client_refused")
+    diagnosis = ctl_over_tls(node, "doctor", code=None)
+    assert diagnosis and "my-api" not in diagnosis
+
+    enable_auth(node.client)
+    as_alice, as_root = (authorities.client_files(name).context() for name in ("alice", "root"))
+    with contextlib.ExitStack() as stack:
+        alice, root = LineClient(port, stack, as_alice), LineClient(port, stack, as_root)
+        assert [alice.ask("GET a1"), alice.ask("PUT b 1")] == ["private", "ERROR etcdserver: permission denied"]
+        large = "0123456789" * 90_000
+        assert [root.ask(f"PUT b {large}"), root.ask("GET b")] == ["OK", large]
+        if language != "c":
+            assert [root.ask("LOGIN alice of alice"), root.ask("GET b")[:5]] == ["OK", "ERROR"]
+            assert [alice.ask("LOGIN root wrong")[:5], alice.ask("GET a1")] == ["ERROR", "private"]
+
+        authority.revoke(authorities.issue("alice"))
+        pki.replace_file(node.tls_dir / "crl.pem", authority.list_text())
+        assert alice.read() == ""
+        assert is_refused(port, as_alice)
+        assert root.ask("GET a1") == "private"
+
+        renewed = authority.issue("renewed")
+        pki.replace_file(node.tls_dir / "server-key.pem", renewed.key.read_text())
+        pki.replace_file(node.tls_dir / "server.pem", renewed.cert.read_text())
+
+        def serves_the_new_certificate():
+            with contextlib.ExitStack() as own:
+                return "renewed" in str(LineClient(port, own, as_root).socket.getpeercert()["subject"])
+
+        wait_until("the port serves the new certificate", serves_the_new_certificate)
+        bob = LineClient(port, stack, authorities.client_files("bob").context())
+        assert bob.ask("GET a1") == "ERROR etcdserver: permission denied"
+        assert "Closed 1 connection" in ctl_over_tls(node, "disconnect", "--for-user=bob")
+        assert [bob.read(), root.ask("GET a1")] == ["", "private"]
+        assert node.stop() == 0
+
+
+@of_kind("api")
+def test_a_new_api_follows_the_members_tls_options(start, language, tmp_path):
+    port, authorities = free_port(), pki.Pki(tmp_path / "pki")
+    node = start("api", language, "[[api]]", options=f'listen = "127.0.0.1:{port}"', pki=authorities).one
+    assert node.stop() == 0
+    ciphers = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305:TLS_AES_128_GCM_SHA256"
+    options = f'plugin = "auth-mtls"\nclient_certificate = "optional"\nciphers = "{ciphers}"'
+    text = node.config().replace('plugin = "auth-mtls"', options)
+    node.config = lambda: text
+    node.start()
+    large = "v" * 1_000_000
+    node.client.put(b"a1", large.encode())
+    expected = {ssl.TLSVersion.TLSv1_2: "ECDHE-ECDSA-CHACHA20-POLY1305", ssl.TLSVersion.TLSv1_3: "TLS_AES_128_GCM_SHA256"}
+    for version, cipher in expected.items():
+        context = pki.ClientFiles(authorities.authority.cert, None).context()
+        context.maximum_version = version
+        with contextlib.ExitStack() as stack:
+            client = LineClient(port, stack, context)
+            assert client.socket.cipher()[0] == cipher
+            # The responses exceed the sockets' buffers, and the client has ended its input before it reads them.
+            client.socket.sendall(b"GET a1\n" * 20)
+            socket.socket.shutdown(client.socket, socket.SHUT_WR)
+            assert [client.read() == large for _ in range(20)] == [True] * 20
+            assert client.read() == ""
+
+
+@of_kind("api")
+def test_a_new_api_without_tls_is_reported_and_obeys_disconnect(start, language, tmp_path):
+    port, authorities = free_port(), pki.Pki(tmp_path / "pki", days=365)
+    options = f'listen = "0.0.0.0:{port}"\ntls = "off"'
+    node = start("api", language, "[[api]]", options=options, pki=authorities).one
+    finding = f"runs the API plugin my-api at 0.0.0.0:{port} without the member's TLS"
+    wait_until("doctor reports the port", lambda: finding in ctl_over_tls(node, "doctor", code=None))
+    with contextlib.ExitStack() as stack:
+        clients = [LineClient(port, stack, source=f"127.0.0.{last}") for last in (65, 79, 80)]
+        assert [client.ask("GET a1") for client in clients] == ["(none)"] * 3
+
+        assert "Closed 2 connections" in ctl_over_tls(node, "disconnect", "--address=127.0.0.64/28")
+
+        assert [clients[0].read(), clients[1].read(), clients[2].ask("GET a1")] == ["", "", "(none)"]
+
+
 @pytest.fixture
 def api_with_logins(start, built, language):
     """Yields a node with the API template, a directory and an audit log, and a function that connects and logs in."""
     port = free_port()
     options = [f'listen = "127.0.0.1:{port}"', "[[auth]]", f'plugin = "{built[("login", "cpp")]}"']
     options += [f'file = "{TEMPLATES}/login/cpp/users"', 'group_roles = ["admins=a"]', 'login_timeout = "1m"']
-    node = start("api", language, "[[api]]", options="\n".join([*options, *audit()])).one
+    node = start("api", language, "[[api]]", options="\n".join([*options, *audit()]), tls="0").one
     enable_auth(node.client)
     with contextlib.ExitStack() as stack:
 
@@ -371,6 +478,9 @@ def test_a_login_to_a_new_api_ends_with_its_password(api_with_logins):
     watcher = connect("LOGIN alice of alice", "WATCH b")
     assert watcher.read() == "ERROR etcdserver: permission denied"
     start_watch(node, watcher)
+    leaking = connect("LOGIN ada password-of-ada")
+    run_ctl(node.endpoint, ROOT_USER, "disconnect", "--for-user=external:ada")
+    assert leaking.read() == ""
 
     for command in ("user delete alice", "user add alice:new", "user grant-role alice root", "put a1 second"):
         run_ctl(node.endpoint, ROOT_USER, *command.split())
@@ -408,7 +518,7 @@ def test_a_login_to_a_new_api_ends_with_its_rule(api_with_logins):
 @of_kind("api")
 def test_idle_clients_of_a_new_api_do_not_take_the_descriptors_of_the_engine(start, language):
     port = free_port()
-    node = start("api", language, "[[api]]", options=f'listen = "127.0.0.1:{port}"').one
+    node = start("api", language, "[[api]]", options=f'listen = "127.0.0.1:{port}"', tls="0").one
     resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (200, 200))
     with contextlib.ExitStack() as stack:
         for _ in range(200):
@@ -508,3 +618,49 @@ def test_a_new_authenticator_knows_who_shows_a_token(start, language, tmp_path):
     assert ctl("--auth-jwt-token=secret-of-bob", "put", "b", "1").stdout == "OK\n"
     assert "permission denied" in ctl("--auth-jwt-token=secret-of-bob", "put", "a", "4").stderr
     node.wait_for_log("the token is not in the token file")
+
+
+@of_kind("auth")
+def test_a_new_authenticator_follows_its_file(start, language, tmp_path):
+    tokens = tmp_path / "tokens"
+    # The end of a long comment is no token.
+    tokens.write_text(f"\ufeffleaked root\r\nkept root\n#{' ' * 600}comment root\n")
+    node = start("auth", language, "[[auth]]", options=f'file = "{tokens}"', tls="0").one
+    for command in ("user add root --no-password", "user grant-role root root", "auth enable"):
+        run_ctl(node.endpoint, *command.split())
+
+    def is_accepted(token):
+        """All calls share one connection, which caches the result."""
+        try:
+            return bool(put(node, token))
+        except grpc.RpcError as error:
+            assert "invalid auth token" in error.details()
+            return False
+
+    assert [is_accepted(token) for token in ("leaked", "kept", "comment")] == [True, True, False]
+    ended = threading.Event()
+
+    def hold_stream():
+        yield rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"quiet"))
+        ended.wait()
+
+    try:
+        watch = node.client.Watch.Watch(hold_stream(), metadata=[("token", "leaked")], timeout=50)
+        assert next(watch).created
+
+        # A mistake in another line must not keep the deleted token alive.
+        tokens.write_text("mistake\nkept root\nadded root")
+
+        wait_until("the new token works", lambda: is_accepted("added"))
+        wait_until("the deleted token is refused", lambda: not is_accepted("leaked"))
+        try:
+            assert next(watch).canceled
+        except grpc.RpcError as error:
+            assert error.code() != grpc.StatusCode.DEADLINE_EXCEEDED
+    finally:
+        ended.set()
+    assert is_accepted("kept")
+    node.wait_for_log("line 1: expected TOKEN USER")
+    tokens.unlink()
+    wait_until("a missing file has no tokens", lambda: not is_accepted("kept"))
+    assert node.stop() == 0

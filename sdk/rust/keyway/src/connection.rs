@@ -143,7 +143,7 @@ type Peers = Mutex<Vec<Arc<Peer>>>;
 /// The connections of one server. The host can count and close them until this is dropped.
 pub(crate) struct ClientPort {
     host: Host,
-    service: &'static kw_connections,
+    service: Option<&'static kw_connections>,
     source: Arc<Source>,
     peers: Arc<Peers>,
     tls: Option<TlsPort>,
@@ -156,8 +156,10 @@ unsafe impl Sync for Source {}
 
 impl Drop for ClientPort {
     fn drop(&mut self) {
-        // SAFETY: new() has attached this source.
-        unsafe { (self.service.detach.expect("the service can detach"))(self.host.raw(), &self.source.0) }
+        if let Some(service) = self.service {
+            // SAFETY: new() has attached this source.
+            unsafe { (service.detach.expect("the service can detach"))(self.host.raw(), &self.source.0) }
+        }
     }
 }
 
@@ -172,9 +174,12 @@ impl ClientPort {
             list: Some(list_peers),
             close: Some(close_peers),
         }));
-        // SAFETY: the type is that of the service. The source and the peers live until drop() has detached them.
-        let service: &kw_connections = unsafe { host.service(needs::connections) };
-        unsafe { (service.attach.expect("the service can attach"))(host.raw(), &source.0) };
+        // SAFETY: the type is that of the service.
+        let service: Option<&kw_connections> = unsafe { host.find_service(needs::connections) };
+        if let Some(service) = service {
+            // SAFETY: the source and the peers live until drop() has detached them.
+            unsafe { (service.attach.expect("the service can attach"))(host.raw(), &source.0) };
+        }
         Ok(ClientPort { host, service, source, peers, tls })
     }
 

@@ -56,11 +56,17 @@ impl Host {
     /// # Safety
     /// `T` must be the struct that the header of the service defines.
     pub unsafe fn service<T>(&self, id: &'static str) -> &'static T {
+        let name = id.trim_end_matches('\0');
+        // SAFETY: the caller has chosen the type.
+        unsafe { self.find_service(id) }.unwrap_or_else(|| panic!("{name} is not in `needs` of plugin!"))
+    }
+
+    /// Like [`Host::service`], for a service that the host may lack.
+    pub(crate) unsafe fn find_service<T>(&self, id: &'static str) -> Option<&'static T> {
         // SAFETY: a table lives as long as the instance, and is used by nothing that outlives it.
         unsafe {
             let table: *const c_void = ((*self.0).get.expect("a host has services"))(self.0, id.as_ptr().cast());
-            let name = id.trim_end_matches('\0');
-            table.cast::<T>().as_ref().unwrap_or_else(|| panic!("{name} is not in `needs` of plugin!"))
+            table.cast::<T>().as_ref()
         }
     }
 

@@ -132,7 +132,8 @@ impl OpenSsl {
                 unsafe { CStr::from_ptr((self.OPENSSL_cipher_name)(format!("{given}{suffix}\0").as_ptr().cast())) };
             Some(name.to_string_lossy().into_owned()).filter(|name| name != "(NONE)")
         };
-        ["", "_SHA256"].iter().find_map(translate).unwrap_or_else(|| given.into()) // Go omits the suffix of two names.
+        // Go omits the suffix of two names.
+        ["", "_SHA256"].iter().find_map(translate).unwrap_or_else(|| given.into())
     }
 }
 

@@ -54,7 +54,9 @@ fn parse_tokens(contents: &Contents) -> (Vec<Token>, Option<String>) {
             [token, user, groups] if is_utf8 => {
                 tokens.push((token.into(), user.into(), groups.split(',').map(String::from).collect()))
             }
-            _ => fault = fault.or_else(|| Some(format!("line {}: expected TOKEN USER [GROUP,...] in UTF-8", index + 1))),
+            _ => {
+                fault = fault.or_else(|| Some(format!("line {}: expected TOKEN USER [GROUP,...] in UTF-8", index + 1)))
+            }
         }
     }
     (tokens, fault)
