@@ -362,7 +362,8 @@ TEST(Doctor, PlainClientPortBesideACaFileIsReportedUnlessItIsLocal) {
 TEST(Doctor, ApiPluginWithoutTheMembersTlsIsReportedUnlessItIsLocal) {
   const auto diagnose = [](const Json& options, const std::string& metrics) {
     Json api = {{"section", "api[1]"}, {"id", "my-api"}, {"options", Json::array()}};
-    for (const auto& [key, value] : options.items()) api["options"].push_back({{"key", key}, {"value", value}});
+    for (const auto& [key, value] : options.items())
+      api["options"].push_back({{"key", key}, {"value", value}});
     Survey survey = ThreeMembers();
     survey.members[1].plugins = ParseInventory({{"plugins", Json::array({api})}});
     survey.members[1].metrics.AddText("\n" + metrics);
@@ -378,10 +379,12 @@ TEST(Doctor, ApiPluginWithoutTheMembersTlsIsReportedUnlessItIsLocal) {
   for (const char* local : {"127.0.0.1:7", "[::1]:7", "tcp://localhost:7", "unix:///run/a", "/run/a"})
     EXPECT_EQ(diagnose({{"listen", local}}, other), "") << local;
 
-  EXPECT_TRUE(Has(diagnose(open, other), "b runs the API plugin my-api at 0.0.0.0:7 without the member's TLS"));
+  EXPECT_TRUE(
+      Has(diagnose(open, other), "b runs the API plugin my-api at 0.0.0.0:7 without the member's TLS"));
   EXPECT_TRUE(Has(diagnose(Json::object(), other), "my-api without the member's TLS, so it bypasses"));
   EXPECT_TRUE(Has(diagnose({{"listen", "[::]:7"}, {"tls", "off"}}, taken), "with tls = \"auto\""));
-  EXPECT_TRUE(Has(diagnose({{"listen", Json::array({"https://b:1", "http://b:2"})}}, taken), "at http://b:2"));
+  EXPECT_TRUE(
+      Has(diagnose({{"listen", Json::array({"https://b:1", "http://b:2"})}}, taken), "at http://b:2"));
   EXPECT_TRUE(Has(diagnose(open, "keyway_auth_enabled 1\n"), "may cross the network unencrypted"));
 }
 

@@ -112,14 +112,15 @@ void CheckOtherApis(const MemberView& member, Diagnosis* diagnosis) {
       return !IsLocalAddress(listen) && (!has_tls || listen.starts_with("http://"));
     });
     if (exposed == listens.end() && (has_tls || !listens.empty())) continue;
-    diagnosis->Add(
-        Cause::kClientPortUnencrypted, member.name(),
-        "runs the API plugin " + plugin.id() + (listens.empty() ? "" : " at " + *exposed) +
-            " without the member's TLS, so " +
-            (has_ca ? "it bypasses the client certificates" : "passwords and tokens may cross the network unencrypted"),
-        std::string(has_ca ? "Make" : "Give the member a certificate, and make") + " the plugin serve TLS" +
-            (is_tls_off ? " with tls = \"auto\"" : "") +
-            ", or let it listen on 127.0.0.1 only. Then restart the member. See /usr/share/doc/keyway/extend/api.md");
+    diagnosis->Add(Cause::kClientPortUnencrypted, member.name(),
+                   "runs the API plugin " + plugin.id() + (listens.empty() ? "" : " at " + *exposed) +
+                       " without the member's TLS, so " +
+                       (has_ca ? "it bypasses the client certificates"
+                               : "passwords and tokens may cross the network unencrypted"),
+                   std::string(has_ca ? "Make" : "Give the member a certificate, and make") +
+                       " the plugin serve TLS" + (is_tls_off ? " with tls = \"auto\"" : "") +
+                       ", or let it listen on 127.0.0.1 only. Then restart the member. See "
+                       "/usr/share/doc/keyway/extend/api.md");
   }
 }
 

@@ -77,7 +77,9 @@ static inline kw_slice kw_port_slice_(const char *text) {
   const kw_slice slice = {(const uint8_t *)text, strlen(text)};
   return slice;
 }
-static inline uint64_t kw_port_now_ms_(const kw_port *port) { return port->clock->mono_ns(port->host) / 1000000; }
+static inline uint64_t kw_port_now_ms_(const kw_port *port) {
+  return port->clock->mono_ns(port->host) / 1000000;
+}
 
 /* ---- keyway.connections/1 ------------------------------------------------------------------------ */
 
@@ -99,7 +101,8 @@ static inline int kw_port_is_in_network(const char *address, kw_slice network) {
   memcpy(text, network.ptr, network.len);
   const char *const host = address + (address[0] == '['), *const slash = strchr(text, '/');
   const unsigned all_bits = kw_port_parse_ip_(text, strcspn(text, "/"), wanted);
-  if (all_bits == 0 || kw_port_parse_ip_(host, strcspn(host, host == address ? ":" : "%]"), own) == 0) return 0;
+  if (all_bits == 0 || kw_port_parse_ip_(host, strcspn(host, host == address ? ":" : "%]"), own) == 0)
+    return 0;
   char *end = NULL;
   unsigned long bits = slash == NULL ? all_bits : strtoul(slash + 1, &end, 10);
   if (bits > all_bits || (slash != NULL && (end == slash + 1 || *end != '\0'))) return 0;
@@ -120,7 +123,8 @@ static inline void kw_connection_close_locked_(kw_connection *connection) {
   if (connection->on_close != NULL) connection->on_close(connection->context);
 }
 
-static inline void kw_port_list_(void *self, void *context, void (*visit)(void *, kw_slice, kw_slice, uint64_t)) {
+static inline void kw_port_list_(void *self, void *context,
+                                 void (*visit)(void *, kw_slice, kw_slice, uint64_t)) {
   kw_port *const port = (kw_port *)self;
   pthread_mutex_lock(&port->mutex);
   for (const kw_connection *each = port->first; each != NULL; each = each->next) {
@@ -136,7 +140,8 @@ static inline int64_t kw_port_close_(void *self, kw_slice user, kw_slice address
   pthread_mutex_lock(&port->mutex);
   for (kw_connection *each = port->first; each != NULL; each = each->next) {
     if (each->is_closed || (uintptr_t)each == spared) continue;
-    if (user.len != 0 && (strlen(each->user) != user.len || memcmp(each->user, user.ptr, user.len) != 0)) continue;
+    if (user.len != 0 && (strlen(each->user) != user.len || memcmp(each->user, user.ptr, user.len) != 0))
+      continue;
     if (address.len != 0 && !kw_port_is_in_network(each->address, address)) continue;
     kw_connection_close_locked_(each);
     ++closed_count;
@@ -156,7 +161,8 @@ static inline int kw_connection_refuse_(const kw_connection *connection, const c
   const int is_due = now_ms >= port->next_log_ms;
   if (is_due) port->next_log_ms = now_ms + 1000;
   pthread_mutex_unlock(&port->tls_mutex);
-  const kw_field fields[] = {{"address", kw_port_slice_(connection->address)}, {"reason", kw_port_slice_(reason)}};
+  const kw_field fields[] = {{"address", kw_port_slice_(connection->address)},
+                             {"reason", kw_port_slice_(reason)}};
   if (is_due && log != NULL) log->write(port->host, KW_LOG_WARN, "api_client_refused", fields, 2);
   return 0;
 }
@@ -272,7 +278,8 @@ static inline int kw_connection_check_(kw_connection *connection) {
   if (!has_changed && connection->caller.kind != KW_CALLER_EXTERNAL) return 1;
   kw_client client;
   if (!kw_connection_identify_(connection, &client)) return 0;
-  return (client.len == connection->caller.name.len && memcmp(client.name, connection->name, client.len) == 0) ||
+  return (client.len == connection->caller.name.len &&
+          memcmp(client.name, connection->name, client.len) == 0) ||
          kw_connection_refuse_(connection, "the identity of the certificate has changed");
 }
 
@@ -390,7 +397,8 @@ static inline int32_t kw_port_enable_tls(kw_port *port, kw_error *error) {
   const char *const reason = kw_openssl_take_error(&port->openssl);
   if (port->context != NULL) return KW_OK;
   char text[200];
-  snprintf(text, sizeof text, "cannot serve TLS: the system's OpenSSL rejects the member's TLS files or ciphers: %s",
+  snprintf(text, sizeof text,
+           "cannot serve TLS: the system's OpenSSL rejects the member's TLS files or ciphers: %s",
            reason != NULL ? reason : "no detail");
   return kw_fail(error, KW_INVALID_ARGUMENT, text);
 }
@@ -424,7 +432,8 @@ static inline int kw_connection_start_tls_(kw_connection *connection) {
   if (!kw_connection_new_session_(connection))
     return kw_connection_refuse_(connection, "the member's TLS material cannot be used");
   if (!kw_connection_shake_hands_(connection)) return 0;
-  if (!kw_openssl_read_certificates(&connection->port->openssl, connection->session, &connection->certificates))
+  if (!kw_openssl_read_certificates(&connection->port->openssl, connection->session,
+                                    &connection->certificates))
     return kw_connection_refuse_(connection, "the certificate cannot be read");
   if (connection->certificates.bytes != 0) {
     kw_client client;
@@ -450,8 +459,8 @@ static inline int kw_connection_start_tls_(kw_connection *connection) {
  *
  * The caller still owns `network`, and ends the connection by shutting it down. `address` is as in kw_caller. `on_close`
  * may be NULL. It runs once on any thread if the port closes the connection, and must neither block nor call the port. */
-static inline int kw_connection_open(kw_connection *connection, kw_port *port, int network, const char *address,
-                                     void (*on_close)(void *context), void *context) {
+static inline int kw_connection_open(kw_connection *connection, kw_port *port, int network,
+                                     const char *address, void (*on_close)(void *context), void *context) {
   memset(connection, 0, sizeof *connection);
   snprintf(connection->address, sizeof connection->address, "%s", address);
   connection->socket = connection->network = network;

@@ -56,7 +56,8 @@ class ClientSession {
     CloseWatches();
     login_ = {};
     if (maybe_connection_ == nullptr) return;
-    login_ = {.kind = maybe_connection_->caller.kind, .name = std::string(View(maybe_connection_->caller.name))};
+    login_ = {.kind = maybe_connection_->caller.kind,
+              .name = std::string(View(maybe_connection_->caller.name))};
     PublishUser();
   }
 

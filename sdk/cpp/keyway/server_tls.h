@@ -96,7 +96,8 @@ static inline int kw_openssl_load(kw_openssl *out) {
     void *const library = dlopen(names[i], RTLD_NOW | RTLD_LOCAL);
     if (library == NULL) continue;
     int is_complete = 1;
-#define KW_FIND_(result, name, parameters) is_complete &= kw_openssl_find_(library, #name, (void *)&out->p_##name);
+#define KW_FIND_(result, name, parameters) \
+  is_complete &= kw_openssl_find_(library, #name, (void *)&out->p_##name);
     KW_OPENSSL_FUNCTIONS(KW_FIND_)
 #undef KW_FIND_
     if (is_complete) return 1;
@@ -112,7 +113,8 @@ static inline const char *kw_openssl_take_error(const kw_openssl *ssl) {
 }
 
 /* Adds the certificates of `pem` as trust anchors, or else as the server's own chain. Returns whether it succeeded. */
-static inline int kw_openssl_add_certificates_(const kw_openssl *ssl, void *context, kw_slice pem, int are_roots) {
+static inline int kw_openssl_add_certificates_(const kw_openssl *ssl, void *context, kw_slice pem,
+                                               int are_roots) {
   void *const bio = ssl->p_BIO_new_mem_buf(pem.ptr, (int)pem.len);
   int count = 0, is_ok = bio != NULL;
   for (; is_ok; ++count) {
@@ -160,7 +162,8 @@ static inline int kw_openssl_set_ciphers_(const kw_openssl *ssl, void *context, 
     if (strcmp(name, "(NONE)") == 0) name = given;
     char *const group = groups[strncmp(name, "TLS_", 4) == 0];
     const size_t used = strlen(group), free_bytes = sizeof groups[0] - used;
-    if ((size_t)snprintf(group + used, free_bytes, "%s%s", used == 0 ? "" : ":", name) >= free_bytes) return 0;
+    if ((size_t)snprintf(group + used, free_bytes, "%s%s", used == 0 ? "" : ":", name) >= free_bytes)
+      return 0;
   }
   return (groups[0][0] == '\0' || ssl->p_SSL_CTX_set_cipher_list(context, groups[0]) == 1) &&
          (groups[1][0] == '\0' || ssl->p_SSL_CTX_set_ciphersuites(context, groups[1]) == 1);
@@ -199,7 +202,8 @@ typedef struct kw_peer_certificates {
   size_t leaf_bytes, bytes;
 } kw_peer_certificates;
 
-static inline int kw_openssl_append_der_(const kw_openssl *ssl, const void *certificate, kw_peer_certificates *out) {
+static inline int kw_openssl_append_der_(const kw_openssl *ssl, const void *certificate,
+                                         kw_peer_certificates *out) {
   const int bytes = ssl->p_i2d_X509(certificate, NULL);
   uint8_t *const grown = bytes <= 0 ? NULL : (uint8_t *)realloc(out->der, out->bytes + (size_t)bytes);
   if (grown == NULL) return 0;
@@ -210,7 +214,8 @@ static inline int kw_openssl_append_der_(const kw_openssl *ssl, const void *cert
 }
 
 /* Fills `out`, which must be zero and stays so if the client has no certificate. Returns 0 if memory is short. */
-static inline int kw_openssl_read_certificates(const kw_openssl *ssl, const void *session, kw_peer_certificates *out) {
+static inline int kw_openssl_read_certificates(const kw_openssl *ssl, const void *session,
+                                               kw_peer_certificates *out) {
   const int chain_length_max = 8;
   void *const leaf = ssl->p_SSL_get1_peer_certificate(session);
   if (leaf == NULL) return 1;

@@ -182,7 +182,8 @@ impl Session {
     fn authenticate(&mut self, kind: u32, primary: &[u8], secondary: &[u8]) -> Result<()> {
         self.log_out();
         let is_password = kind == KW_EVIDENCE_PASSWORD;
-        let caller = kw_caller { kind: KW_CALLER_ANONYMOUS, address: slice(self.address.as_bytes()), ..kw_caller::ZERO };
+        let caller =
+            kw_caller { kind: KW_CALLER_ANONYMOUS, address: slice(self.address.as_bytes()), ..kw_caller::ZERO };
         let mut record = kw_observed { kind: KW_OBSERVED_LOGIN as u16, caller, ..kw_observed::ZERO };
         let result = match self.identify(kind, primary, secondary, if is_password { KW_REQ_LOGIN } else { 0 }) {
             Ok(login) => {
