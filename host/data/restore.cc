@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/data/restore.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
@@ -9,6 +11,7 @@
 #include "absl/strings/str_join.h"
 #include "kernel/base/coding.h"
 #include "host/common/generated_cluster.h"
+#include "host/common/generated_config.h"
 #include "host/common/restore_request.h"
 #include "host/system/exit_codes.h"
 #include "host/data/data_plugins.h"
@@ -108,6 +111,8 @@ int RestoreBackup(const Restoration& restoration) {
   if (error.empty()) error = std::string(swap.Begin(need).message());
   if (error.empty()) error = WriteNewFiles(restoration, directories, &members, &is_interrupted);
   if (error.empty()) error = unused.MarkRestoredFiles();
+  // If member/ was deleted before the restore, keyway-etcd must not set the restored data aside.
+  if (error.empty()) ::unlink((config.data_dir + kExpectedStampsFile).c_str());
   if (error.empty()) error = std::string(swap.Commit(plan).message());
   if (!error.empty() && !swap.is_committed()) {
     swap.Abort();

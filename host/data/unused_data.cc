@@ -105,6 +105,13 @@ bool UnusedData::UndoCreation() const {
   return is_undone;
 }
 
+bool UnusedData::HasStoreElsewhere() const {
+  const std::string root = ResolveDirectory(data_dir_) + "/";
+  return std::ranges::any_of(directories_, [&](const PluginDirectory& directory) {
+    return directory.kind == "storage" && !(ResolveDirectory(directory.path) + "/").starts_with(root);
+  });
+}
+
 // ---- a restore -------------------------------------------------------------------------------------------
 
 std::string UnusedData::CheckNoRestore() const {
@@ -122,6 +129,10 @@ std::string UnusedData::CheckNoRestore() const {
          "`keywayctl "
          "snapshot restore` or `keywayctl import` command. To start without it, delete " +
          restoring_path_;
+}
+
+bool UnusedData::HasAbandonedRestore() const {
+  return ::access(restoring_path_.c_str(), F_OK) == 0 && !HoldsRestoredFiles();
 }
 
 bool UnusedData::HoldsRestoredFiles() const {

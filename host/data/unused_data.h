@@ -34,6 +34,11 @@ class UnusedData {
   // Returns an error text if a restore was interrupted, and the node has no data of its own.
   [[nodiscard]] std::string CheckNoRestore() const;
 
+  // Returns whether a restore was interrupted before it replaced the node's data.
+  bool HasAbandonedRestore() const;
+  // Returns whether the store's directory is outside DATA_DIR, and so may be on a disk that is not mounted.
+  bool HasStoreElsewhere() const;
+
   enum class Contents : uint8_t {
     kNothing,
     kUnused,  // The files are those of an empty node, or the result of an interrupted restore.

@@ -163,7 +163,13 @@ class Daemon {
     const DataSwap swap(config_, plugins->PluginOptions());
     if (const std::string fault = swap.FinishPending(); !fault.empty()) return Fail(fault);
     unused_.emplace(config_, plugins->PluginOptions());
+    const bool has_abandoned_restore = unused_->HasAbandonedRestore();
     if (const std::string fault = unused_->CheckNoRestore(); !fault.empty()) return Fail(fault);
+    if (has_abandoned_restore) {
+      Log(&logger_, KW_LOG_WARN, "restore_abandoned",
+          {{"reason", "a restore was interrupted, so this member serves the data that it had before"},
+           {"hint", "to get the data of the backup, stop the member and run the restore again"}});
+    }
     int code = Serve(plugins, directory, swap);
     if (code == kRestartInPlace && !is_terminating_.load()) return code;
     if (code == kRestartInPlace) code = kExitOk;
@@ -247,6 +253,7 @@ class Daemon {
       ReportVolatileDisks(config_, plugins->PluginOptions(), &logger_, &metrics_);
     core::CoreConfig core = CoreConfigOf(config_, etcd_urls);
     core.policy.start.was_removed = swap.HasRemovedData();
+    core.policy.start.misses_store = unused_->HasStoreElsewhere() && times::HasRecordedWrite(config_.data_dir);
     AddPeerAliases(CoreDepsOf(*plugins, services_), &core);
     std::vector<ConfigError> errors = CheckMemberUrls(config_, plugins->transport());
     const std::string unmet =

@@ -59,6 +59,11 @@ SavedNotes ReadTimeFile(const std::string& data_dir) {
   }
 }
 
+bool HasRecordedWrite(const std::string& data_dir) {
+  const SavedNotes saved = ReadTimeFile(data_dir);
+  return !saved.notes.empty() && saved.notes.back().revision > 1;
+}
+
 TimeFileWriter::TimeFileWriter(const std::string& data_dir, TimeKeeper* keeper, Logger* logger)
     : path_(data_dir + kTimeFileName), keeper_(keeper), logger_(logger) {
   if (!data_dir.empty())

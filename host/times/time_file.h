@@ -23,6 +23,9 @@ namespace keyway::times {
 // Returns the intact notes of the file, if there is one.
 SavedNotes ReadTimeFile(const std::string& data_dir);
 
+// Returns whether the file shows that the member has stored a client's write.
+bool HasRecordedWrite(const std::string& data_dir);
+
 // Saves new notes on a thread of its own, within a fifth of a second and when it is destroyed.
 class TimeFileWriter {
  public:

@@ -168,6 +168,8 @@ void CheckBootstrap(const Survey& survey, const std::string& site, Diagnosis* di
     }
     for (std::string& url : ListNodeOption(member, "cluster.standby_peer_urls"))
       urls.push_back(std::move(url));
+    // With state = "new", an empty member asks nobody.
+    if (std::ranges::count(ListNodeOption(member, "cluster.state"), "new") != 0) urls.clear();
     const std::set<std::string> sites = ListUnlistedSites(survey, site, urls);
     if (!sites.empty()) members.insert(member.name());
     unlisted.insert(sites.begin(), sites.end());
@@ -184,8 +186,8 @@ void CheckBootstrap(const Survey& survey, const std::string& site, Diagnosis* di
       "would bootstrap a second, empty cluster if its members lost their disks: the configuration of " +
           Joined(members, ", ") + " names no member of site " + Joined(unlisted, " or "),
       "If `keywayctl cluster update` writes the members' files, run it and the install scripts. Otherwise "
-      "list "
-      "the other sites in [cluster] standby_peer_urls, or replace state = \"new\" by \"existing\". Then "
+      "list the other sites in [cluster] standby_peer_urls. With state = \"new\", that list has no effect, so "
+      "set \"existing\". Then "
       "restart these members one at a time. See /usr/share/doc/keyway/operate/standby-site.md");
 }
 

@@ -15,6 +15,7 @@
 
 #include "config_file.h"
 #include "discovery.h"
+#include "host/common/generated_config.h"
 #include "keyway/directory.hpp"
 #include "keyway/entry_names.hpp"
 #include "keyway/files.hpp"
@@ -33,7 +34,6 @@ namespace fs = std::filesystem;
 constexpr char kInitialClusterFile[] = "/initial-cluster.yaml";
 constexpr char kDnsFile[] = "/members-of-dns";
 constexpr char kMemberStampFile[] = "/member/keyway-stamp";
-constexpr char kExpectedStampsFile[] = "/member-stamp";
 constexpr char kPlacesFile[] = "/last-places";
 constexpr char kSetAsideFile[] = "/set-aside";
 constexpr size_t kSmallFileBytesMax = 16384;

@@ -26,6 +26,7 @@ TEST(BootstrapRule, OnlyTheStateNewBootstrapsWithoutPolling) {
 
 TEST(BootstrapRule, TheNodesOwnEvidenceForbidsABootstrapInEveryState) {
   for (const auto& [evidence, remedy] : {std::pair(&StartPolicy::adopts_etcd_data, "Check --data-dir"),
+                                         std::pair(&StartPolicy::misses_store, "is mounted"),
                                          std::pair(&StartPolicy::was_removed, "removed-N")}) {
     for (const std::string state : {"new", "auto", "existing"}) {
       CoreConfig config = MakeConfigWithState(state);

@@ -188,6 +188,20 @@ def test_a_deleted_member_directory_is_refused(stopped):
     assert stopped.values() == [b"v"]
 
 
+def test_a_restore_after_the_member_directory_was_deleted_is_not_set_aside(member, tmp_path):
+    a = member("a")
+    a.start().wait_ready()
+    a.ctl("put", "k", "saved")
+    a.ctl("snapshot", "save", tmp_path / "backup.db")
+    a.run.kill()
+    shutil.rmtree(a.data_dir / "member")
+
+    a.ctl("snapshot", "restore", tmp_path / "backup.db", f"--config={a.data_dir}/keyway.toml", "--replace")
+    a.start("--initial-cluster-state=existing").wait_ready()
+
+    assert a.values() == [b"saved"]
+
+
 def join_as_voter(leader, joiner):
     """Deletes only `member`, as runbooks and cluster managers do."""
     added = leader.ctl("member", "add", joiner.name, "--learner", f"--peer-urls={joiner.peer_url}")

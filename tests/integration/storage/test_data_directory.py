@@ -121,6 +121,35 @@ def test_a_first_start_that_cannot_listen_leaves_nothing_behind(make_cluster, po
     assert node.client.get(b"k").kvs[0].value == b"1"
 
 
+def test_a_member_whose_disk_is_not_mounted_does_not_start_empty(make_cluster):
+    node = make_cluster(1, start=False).one
+    mount, disk = node.directory / "mount", node.directory / "disk"
+    mount.mkdir()
+    node.data_dir.mkdir(mode=0o700, parents=True)
+    node.storage_options = [f'dir = "{mount}/storage"']
+    node.cluster.options["log_options"] = [*SMALL_LOG, f'dir = "{mount}/log"']
+    node.start()
+    node.client.put(b"k", b"1")
+    node.stop()
+    mount.rename(disk)
+    mount.mkdir()
+
+    for _ in range(2):
+        assert node.launch().wait_exit() == 1
+    assert "that its disk is mounted" in node.log()
+
+    shutil.rmtree(mount)
+    disk.rename(mount)
+    node.start()
+    assert node.client.get(b"k").kvs[0].value == b"1"
+    node.stop()
+
+    shutil.rmtree(mount)
+    (node.data_dir / "revision-times").unlink()  # The message offers this.
+    node.start()
+    assert not node.client.get(b"k").kvs
+
+
 def test_a_failed_first_start_keeps_a_users_file_named_proxy(make_cluster):
     node = make_cluster(1, start=False, log_options=SMALL_LOG).one
     node.data_dir.mkdir(parents=True)

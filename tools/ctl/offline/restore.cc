@@ -332,7 +332,6 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
 // instead of serving the old data or an empty store. See tools/etcd/data_dir.h.
 void WriteMemberStamp(const fs::path& data_directory) {
   std::error_code ignored;
-  fs::remove(data_directory / "member-stamp", ignored);
   if (fs::create_directory(data_directory / "member", ignored))
     fs::permissions(data_directory / "member", fs::perms::owner_all, ignored);
   const std::string path = data_directory / "member/keyway-stamp";

@@ -121,12 +121,17 @@ std::string DescribeOtherSide(const ClusterSide& side, const ClusterSide& shown)
          state + ".";
 }
 
-// Returns an exit code, and prints an error if another side than the first accepts writes.
+// Returns an exit code, and prints an error if another side than the first accepts writes or is another cluster.
 int CheckOtherSides(std::span<const ClusterSide> sides) {
   const ClusterSide& shown = sides.front();
   for (const ClusterSide& side : sides.subspan(1)) {
-    if (side.leader.empty()) continue;
     std::fflush(stdout);
+    if (side.leader.empty() && side.cluster_id() == shown.cluster_id()) continue;
+    if (side.leader.empty()) {
+      return Fail(kError, "the endpoints belong to two clusters, and " + HexId(side.cluster_id()) +
+                              " has no leader. It may be the one that has your data. See \"Two clusters\" in "
+                              "/usr/share/doc/keyway/operate/disaster-recovery.md");
+    }
     if (side.cluster_id() != shown.cluster_id()) {
       return Fail(kError, "the cluster is split: " + side.leader + " leads another cluster, " +
                               HexId(side.cluster_id()) +
@@ -188,10 +193,8 @@ void AddSiteCommands(Command* root, const Context* context) {
             [=](const Arguments& arguments) { return RunSiteStatus(AllowLocalLogin(*context), arguments); })
       ->Explain(
           "A site's lag is that of its most advanced member, which is what a failover would lose. The "
-          "command "
-          "asks all endpoints, and shows the state after the last failover. It exits with 1 while the old "
-          "site "
-          "or a second cluster has a leader.");
+          "command asks all endpoints, and shows the state after the last failover. It exits with 1 while "
+          "the old site has a leader, or a second cluster responds.");
   AddSiteSwitchoverCommand(site, context);
   AddSiteFailoverCommand(site, context);
   AddSiteRejoinCommand(site, context);
