@@ -19,6 +19,7 @@ keyway_test(NAME replica_test LONG store/index_checkpoint_test.cc SOURCES
   snapshot/snapshot_transfer_test.cc
   peers/acquaintance_test.cc peers/peer_wire_test.cc peers/peers_test.cc
   membership/bootstrap_rule_test.cc
+  store/space_recovery_test.cc
   membership/discovery_wire_test.cc membership/joining_test.cc membership/judge_test.cc membership/roster_test.cc
   integrity/damage_test.cc integrity/scrub_test.cc integrity/scrub_turns_test.cc log/log_lane_test.cc
   LIBS keyway_replica)

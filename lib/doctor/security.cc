@@ -58,11 +58,24 @@ void CheckCertificates(const MemberView& member, Diagnosis* diagnosis) {
 }
 
 void CheckPeerEncryption(const Survey& survey, Diagnosis* diagnosis) {
-  bool has_tls = false;
+  bool has_tls = false, has_plain = false;
   for (const MemberView& each : survey.members) {
-    for (const std::string& url : each.member.peerurls()) has_tls = has_tls || url.starts_with("https://");
+    for (const std::string& url : each.member.peerurls()) {
+      has_tls = has_tls || url.starts_with("https://");
+      has_plain = has_plain || url.starts_with("http://");
+    }
   }
   for (const MemberView& each : survey.members) {
+    // With both kinds of URL, the findings below name the members that are left.
+    if (has_tls != has_plain && each.Count("keyway_peer_tls_exemptions") > 0) {
+      diagnosis->Add(Cause::kPeerUnencrypted, each.name(),
+                     has_tls ? "has no peer certificate, so it talks in clear text although all peer URLs are https://"
+                             : "has a TLS peer port that accepts clear text, because all peer URLs are http://",
+                     std::string(has_tls ? "Give it a peer certificate and an https:// listen URL, and restart it"
+                                         : "Give each member its https:// URL with `keywayctl member update`") +
+                         ". See " + kTlsPage);
+      continue;
+    }
     for (const std::string& url : each.member.peerurls()) {
       if (!has_tls && IsPlainNetworkUrl(url) && each.Count("keyway_auth_enabled") > 0) {
         diagnosis->Add(

@@ -106,6 +106,7 @@ void Dialer::OnTime(uint64_t now_ns) {
 
 void Dialer::BeginRound() {
   url_index_ = 0;
+  is_upgraded_ = false;
   addresses_.clear();
   Advance();
 }
@@ -120,7 +121,9 @@ void Dialer::Advance() {
       continue;
     }
     if (url_index_ >= urls_.size()) return OnRoundFailed(failure_);
-    url_ = urls_[url_index_++];
+    url_ = urls_[url_index_];
+    is_upgraded_ = !is_upgraded_ && !url_.is_tls && io_->HasOnlyTlsPorts();
+    if (!is_upgraded_) ++url_index_;
     Address address;
     if (NumericAddress(url_, &address)) {
       addresses_.push_back(address);
@@ -164,7 +167,7 @@ bool Dialer::StartAddress(const Address& address) {
   const int fd = StartConnect(address, io_->dead_after_ms(), &failure_);
   if (fd < 0) return false;
   tls::SessionPtr ssl;
-  if (url_.is_tls) {
+  if (url_.is_tls || is_upgraded_) {
     ssl = NewTlsSession(&io_->tls_client(), FindCertificateHost(url_), &failure_);
     if (ssl == nullptr) {
       Stream discarded(fd, nullptr);

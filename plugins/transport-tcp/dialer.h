@@ -93,6 +93,8 @@ class Dialer : public Pollable {  // [io]
   // Of the current round.
   size_t url_index_ = 0;  // The next one.
   Url url_;
+  // The member at an http:// URL may have a TLS port already, so a member that has one tries TLS there before clear text.
+  bool is_upgraded_ = false;
   std::vector<Address> addresses_;  // Not yet tried, last first.
   uint64_t resolve_ticket_ = 0;
   bool is_inside_resolve_ = false;

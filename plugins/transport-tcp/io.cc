@@ -45,6 +45,8 @@ void Io::MakeMetrics() {
   }
   evictions_ = Counter(host_, "keyway_tls_handshakes_evicted_total",
                        "Unfinished TLS handshakes that were closed to admit newer ones.", {{"port", "peer"}});
+  clear_text_peers_ = Gauge(host_, "keyway_peer_tls_exemptions",
+                            "Members with which clear text is allowed despite an https:// URL or port.");
 }
 
 bool Io::Open(std::string* error) {
@@ -178,9 +180,13 @@ void Io::ApplyPeers(Plan plan) {
   }
   expected_ = std::move(plan.expected);
   const bool lacks_certificates = LacksCertificates();
+  uint64_t exemptions = 0;
   for (auto& planned : plan.peers) {
     // A member that has both kinds of URL is dialed at the one that is meant for clear text.
-    if (lacks_certificates && !HasClearTextUrl(planned.urls)) {
+    const bool is_downgraded = lacks_certificates && !HasClearTextUrl(planned.urls);
+    const bool is_exempt = is_downgraded || (HasOnlyTlsPorts() && HasClearTextUrl(planned.urls));
+    if (is_exempt && !planned.urls.empty() && planned.peer->id < KW_PEER_ALIAS_MIN) ++exemptions;
+    if (is_downgraded) {
       for (Url& url : planned.urls) url.is_tls = false;
     }
     auto& dialers = dialers_[planned.peer->id];
@@ -190,6 +196,7 @@ void Io::ApplyPeers(Plan plan) {
     if (planned.peer->id < KW_PEER_ALIAS_MIN && self_id_ != 0 && !probes_.contains(planned.peer->id))
       probes_[planned.peer->id] = std::make_unique<ConnectionProbe>(this, planned.peer);
   }
+  clear_text_peers_.Set(exemptions);
   RefreshTls(loop_.now_ns());
   // A member that is known only now, or has other addresses, may have shown a certificate of another.
   for (auto it = inbounds_.begin(); it != inbounds_.end();) {
@@ -216,6 +223,10 @@ bool Io::MayUseClearText(uint64_t sender) const {
 bool Io::HasClearTextPeers() const {
   return MayUseClearText(0) ||
          std::ranges::any_of(dialers_, [this](const auto& item) { return MayUseClearText(item.first); });
+}
+
+bool Io::HasOnlyTlsPorts() const {
+  return !listeners_.empty() && std::ranges::all_of(listeners_, &Listener::is_tls);
 }
 
 void Io::NoteClearText(uint64_t peer) const {

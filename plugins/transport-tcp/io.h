@@ -106,6 +106,7 @@ class Io {
   // accepts that from a member that is listed with an http:// URL, to which it sends all data in clear text anyway.
   bool MayUseClearText(uint64_t sender) const;
   bool HasClearTextPeers() const;
+  bool HasOnlyTlsPorts() const;
   void NoteClearText(uint64_t peer) const;
 
   void OnAccepted(int fd, bool is_tls);
@@ -182,6 +183,7 @@ class Io {
   std::array<Counter, tls::kRefusalCount> refusals_;
   std::array<Muffler, tls::kRefusalCount> refusal_mufflers_;
   Counter evictions_;
+  Gauge clear_text_peers_;
   Muffler rejected_muffler_, refresh_muffler_;
   peer_transport::CertificateChecks certificate_checks_{host_, maybe_identity_, [this] { loop_.Wake(); }};
 

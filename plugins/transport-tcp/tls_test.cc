@@ -366,6 +366,17 @@ TEST_F(ClearTextOnATlsPort, WorksUntilTheMemberIsListedWithHttps) {
   EXPECT_TRUE(plain_.host().WaitForLog("the member needs TLS, and this one has no peer certificate"));
 }
 
+TEST_F(ClearTextOnATlsPort, IsNotSentToAMemberThatHasATlsPortBehindItsHttpUrl) {
+  Member other(3, TlsUrl(), "token", identity_.table());
+  other.SetPeers({{2, {encrypted_.url()}}});
+
+  encrypted_.SetPeers({{3, {"http" + other.url().substr(5)}}});
+
+  ASSERT_TRUE(encrypted_.sink().WaitForState(3, KW_PEER_UP));
+  ASSERT_TRUE(encrypted_.Send(3, "secret"));
+  EXPECT_TRUE(other.sink().WaitForFrames(1));
+}
+
 TEST_F(ClearTextOnATlsPort, IsRefusedFromASenderThatIsNotListedWithHttp) {
   encrypted_.SetPeers({{1, {TlsUrl()}}, {3, {LocalUrl(FreePort())}}});
 

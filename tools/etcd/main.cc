@@ -243,7 +243,7 @@ std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* set
   if (!adopted.ok()) return "cannot adopt etcd's data in " + path + ": " + std::string(adopted.message());
   if (JoinsOtherMembers(*settings) && data_dir->ForgetDeletedMember()) {
     settings->warnings.push_back(path + "/member was removed, so this node joins as a new member, as in etcd. Its old data "
-                                 "moves to a directory removed-N. Delete that directory when you no longer need it");
+                                 "moves to a directory removed-N. Keep that directory until the node has joined");
   }
   std::string error = data_dir->Check();
   if (error.empty()) error = data_dir->CheckPlaces(outside.base);

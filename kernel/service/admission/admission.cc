@@ -94,8 +94,8 @@ bool Admission::IsOverQuota() const {
   if (parts_.state->is_staging || (parts_.raft != nullptr && !parts_.raft->IsVoter())) return false;
   const uint64_t quota_bytes = parts_.self->config.quota_bytes;
   const Checkpointer& checkpointer = *parts_.checkpointer;
-  if (checkpointer.space_recovery().is_size_unknown()) return false;
-  return quota_bytes != 0 && checkpointer.live_bytes() + checkpointer.unstored_bytes() >= quota_bytes;
+  const uint64_t full_bytes = checkpointer.space_recovery().GetFullBytes(quota_bytes);
+  return quota_bytes != 0 && checkpointer.live_bytes() + checkpointer.unstored_bytes() >= full_bytes;
 }
 
 bool Admission::IsLagging() const {

@@ -41,6 +41,8 @@ constexpr int64_t kLongLeaseElections = 15;
 
 // A starting member hears a leader within this time, even if the others have to elect one first.
 constexpr uint64_t kLeaderSearchElections = 2;
+// A member that knows that it is behind waits longer, because a narrow link can hide the leader for a while.
+constexpr uint64_t kLostLeaderElections = 30;
 
 constexpr uint64_t kContactTicks = 2;  // A heartbeat is due in every tick.
 
@@ -116,6 +118,7 @@ void Availability::OnRaftMessage(const raft::Message& message) {
   if (message.kind == raft::MessageKind::kHeartbeat && message.term >= parts_.raft->term()) {
     leader_applied_index_ = message.index;
     is_auth_off_at_leader_ = message.forced;
+    was_behind_leader_ = message.index > parts_.raft->applied_index();
   }
 }
 
@@ -225,7 +228,8 @@ std::string Availability::Describe() const {
 bool Availability::IsConfirmationExpected() const {
   if (parts_.raft == nullptr || !parts_.self->fence.empty() || parts_.damage->IsCorrupt()) return false;
   const raft::Raft& raft = *parts_.raft;
-  if (detector_.leaderless_ticks() < kLeaderSearchElections * parts_.self->config.election_ticks) {
+  const uint64_t elections = was_behind_leader_ ? kLostLeaderElections : kLeaderSearchElections;
+  if (detector_.leaderless_ticks() < elections * parts_.self->config.election_ticks) {
     return !is_auth_off_at_leader_;  // Without authentication, there is no access to decide.
   }
   // The log may have a change of users that this member applied before a crash.

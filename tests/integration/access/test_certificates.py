@@ -12,6 +12,7 @@ import pytest
 from harness import paths, pki
 from harness.client import Client, grpc, rpc
 from harness.cluster import wait_settled, wait_until
+from harness.ctl import run_keywayctl
 from harness.handmade import alone, configure, issue
 
 LOOPBACK = "subjectAltName=IP:127.0.0.1"
@@ -411,6 +412,41 @@ def test_members_turn_peer_tls_on_and_off_one_at_a_time(make_cluster, ca):
         assert sorted(url for member in listed for url in member.peerURLs) == sorted(members.values())
     assert all("peer_not_encrypted" in node.log() for node in nodes)
     cluster.hashes_agree()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("first", ["update", "restart"])
+def test_doctor_reports_half_a_move_to_peer_tls_and_the_other_half_completes_it(make_cluster, ca, first):
+    options = peer_options(ca, issue(ca, "/CN=member", LOOPBACK))
+    cluster = make_cluster(3, start=False, tls="0")
+    members = {node.name: node.peer_url for node in cluster}
+    for node in cluster:
+        configure(node, members)
+    cluster.start()
+    members = {name: url.replace("http:", "https:") for name, url in members.items()}
+
+    def update(node):
+        request = rpc.MemberUpdateRequest(ID=cluster.member_id(node), peerURLs=[members[node.name]])
+        node.client.Cluster.MemberUpdate(request)
+
+    def restart(node):
+        assert node.stop() == 0
+        configure(node, members, auth=options).start()
+
+    def is_reported():
+        endpoints = ",".join(node.client_url for node in cluster)
+        return "peer_unencrypted" in run_keywayctl("doctor", "--endpoints", endpoints, "-w", "json", code=None).stdout
+
+    for node in cluster:
+        (update if first == "update" else restart)(node)
+        cluster.leader()
+    wait_until("doctor reports the clear text", is_reported)
+    if first == "restart":
+        for node in cluster:
+            update(node)
+            for each in cluster:
+                each.client.put(each.name.encode(), node.name.encode())
+        wait_until("doctor is content", lambda: not is_reported())
 
 
 @pytest.mark.slow

@@ -304,6 +304,25 @@ TEST(Users, AReturningMemberGrantsNothingByItsOldUsers) {
   }
 }
 
+TEST(Users, AMemberThatKnowsItIsBehindGrantsNothingAfterItLosesTheLeader) {
+  UsersInCluster users(1);
+  users.SetAdministrator("alice", true, 0);
+  users.Pass(2 * kSecond);
+  users.cluster().KillMachine(2, /*power_loss=*/false);
+  users.Pass(3 * kSecond);
+  users.SetAdministrator("alice", false, 0);
+  ASSERT_TRUE(users.cluster().StartAlone(2));
+  users.cluster().node(2).log_hangs_until_ns = users.cluster().scheduler().now_ns() + 6 * kSecond;
+  users.Pass(kSecond);
+
+  for (const size_t slot : {0, 1}) users.cluster().KillMachine(slot, /*power_loss=*/false);
+  users.Pass(4 * kSecond);
+  for (const size_t slot : {0, 1}) ASSERT_TRUE(users.cluster().StartAlone(slot));
+
+  EXPECT_EQ(users.CountLocalSuccesses(2, "alice"), 0);
+  EXPECT_EQ(users.cluster().failure(), "");
+}
+
 // The power fails as soon as the member has applied the revocation, and it restarts without a quorum.
 TEST(Users, AChangeThatAMemberHasAppliedSurvivesItsCrash) {
   for (uint64_t seed = 1; seed <= 6; ++seed) {
