@@ -8,6 +8,8 @@ namespace keyway::restore_request {
 // These environment variables hold numbers: 1 for --replace, and the size of the backup's records.
 inline constexpr char kReplaceVariable[] = "KEYWAY_INTERNAL_RESTORE_REPLACES";
 inline constexpr char kBytesVariable[] = "KEYWAY_INTERNAL_RESTORE_BYTES";
+// This file in DATA_DIR keeps a member without data from starting. See host/data/unused_data.h.
+inline constexpr char kMarkName[] = "restoring";
 // keywayctl sends an item of this kind if it cannot read the backup. An input that just ends means that it was killed.
 inline constexpr char kCancelItem = 'x';
 

@@ -19,6 +19,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "host/common/restore_request.h"
 #include "keyway/entry_names.hpp"
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
@@ -81,7 +82,7 @@ bool IsLockedFile(const std::string& path) {
 
 UnusedData::UnusedData(const Config& config, const std::vector<Options>& options)
     : data_dir_(config.data_dir),
-      restoring_path_(data_dir_ + "/restoring"),
+      restoring_path_(data_dir_ + "/" + restore_request::kMarkName),
       empty_mark_path_(data_dir_ + "/empty-node"),
       directories_(ListPluginDirectories(config, options)) {
   for (const PluginDirectory& directory : directories_) {

@@ -27,9 +27,10 @@ std::optional<std::string> FindOwnObjection(const CoreConfig& config) {
   }
   if (start.was_removed) {
     return "this node was removed from a cluster, or its data was replaced, so it does not bootstrap another "
-           "cluster. To join one, list its members in [cluster.members], and set state = \"auto\" or "
-           "\"existing\". To "
-           "bootstrap, move the removed-N directories out of the data directory. Then restart this node";
+           "cluster. If a restore was interrupted, run it again. To join a cluster, list its members in "
+           "[cluster.members] or --initial-cluster, and set the state \"existing\". To bootstrap, move the "
+           "removed-N directories out of the data directory, the store's directory and the log's directory "
+           "(--wal-dir). Then restart this node";
   }
   if (start.misses_store && !start.restores_backup) {
     return "this node has had data, but the directory of its store is empty, so it does not bootstrap an empty "

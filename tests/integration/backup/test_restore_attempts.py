@@ -5,6 +5,7 @@ import json
 import os
 import pty
 import shutil
+import socket
 import subprocess
 
 import pytest
@@ -72,6 +73,24 @@ def test_a_refused_restore_does_not_block_the_next(make_cluster, backup):
 
     assert_restored(node.launch())
     assert int(said.split("Cluster ID: ")[1].split()[0], 16) == node.client.status().header.cluster_id
+
+
+def test_a_restore_that_is_killed_during_its_download_keeps_the_member_from_starting_empty(make_cluster, backup):
+    node = make_cluster(1, start=False, tls="0").one
+    restore(node, backup.with_name("missing.db"), code=4)
+    assert not node.data_dir.exists()
+    keys = {**os.environ, "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+    with socket.create_server(("127.0.0.1", 0)) as bucket:
+        bucket.settimeout(30)
+        command = [paths.BUILD / "bin/keywayctl", "snapshot", "restore", "s3://bucket/monday.db"]
+        command += ["--config", node.config_path, f"--s3-endpoint=http://127.0.0.1:{bucket.getsockname()[1]}"]
+        with subprocess.Popen(command, env=keys) as restoring, bucket.accept()[0]:
+            restoring.kill()
+
+    assert node.launch().wait_exit() == 1
+    assert "Run the restore again" in node.log()
+    restore(node, backup)
+    assert_restored(node.launch())
 
 
 def test_a_running_restore_excludes_others_and_its_end_of_input_keeps_the_mark(make_cluster, backup):

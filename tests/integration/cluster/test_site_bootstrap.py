@@ -60,6 +60,19 @@ def test_an_empty_site_waits_for_a_standby_without_a_leader_and_joins_its_recove
         check_joined(east)
 
 
+def test_status_fails_if_a_site_has_started_empty_while_the_standby_was_down(label: str) -> None:
+    with TwoSites(label, east=1, west=1, tls="1") as sites:
+        east, west = start_with_key(sites)
+        west.stop()
+        lose_disk(east)
+        east.start()
+        west.launch()
+        wait_until("west responds", lambda: west.client.status().header.cluster_id)
+
+        for nodes in ([east, west], [west, east]):
+            assert "Two clusters" in run_ctl(nodes, "site", "status", code=1).stderr
+
+
 def test_a_fenced_member_keeps_the_promoted_site_from_bootstrapping(label: str) -> None:
     with TwoSites(label, east=1, west=1, tls="1") as sites:
         east, west = start_with_key(sites)

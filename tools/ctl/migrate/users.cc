@@ -346,7 +346,7 @@ absl::Status CheckFencedUsers(Cluster* primary, Cluster* copy) {
       "Users or roles were changed behind the fence of ", copy->name(),
       have_both_changed ? ", and also on " + primary->name() : "",
       ". The clusters differ in: ", Joined(names, ", "), ". Repeat the changes that you need on ",
-      primary->name(), ", because its users overwrite the others once the fence is lifted"));
+      primary->name(), ", because its users overwrite the others. Then run `keywayctl migrate unfence`"));
 }
 
 absl::StatusOr<int64_t> ReadAuthStamp(Cluster* cluster) {

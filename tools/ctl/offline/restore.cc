@@ -44,6 +44,7 @@
 #include "output/progress.h"
 #include "backup/read/remote_backup.h"
 #include "backup/read/restore_records.h"
+#include "offline/early_restore_mark.h"
 #include "offline/restore_place.h"
 #include "offline/restore_report.h"
 
@@ -362,7 +363,7 @@ uint64_t CountRestoredBytes(RestoreRecords* records, const std::string& store) {
 
 // `said` receives the new cluster's ID and voters.
 std::string Restore(BackupState* state, const RestoreFlags& flags, const ProgressCallback& on_progress,
-                    Keywayd::Said* said) {
+                    std::optional<EarlyRestoreMark>* mark, Keywayd::Said* said) {
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
   if (error.empty()) error = CheckState(flags);
@@ -370,6 +371,7 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const Progres
   on_progress("preparing", 0, 0);
   if (error.empty()) error = records.Prepare(store);
   if (!error.empty()) return error;
+  mark->reset();  // keywayd writes its own, and removes it with the directories that it has created if it fails.
   const absl::StatusOr<MemberDirectories> directories = FindMemberDirectories(flags);
   error = directories.ok() ? TakePlace(store, *directories, flags) : MessageOf(directories.status());
   if (!error.empty()) return error;
@@ -566,9 +568,9 @@ std::string CheckState(const RestoreFlags& flags) {
 
 int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum checksum) {
   // A restore for [cluster] restore_from or an adoption ends with its node, or it would disturb the next attempt.
-  if (std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr || GetAdoptedIds() != nullptr) {
-    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  }
+  const bool is_of_node =
+      std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr || GetAdoptedIds() != nullptr;
+  if (is_of_node) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   const std::string fault = CheckPlaceFlags(flags);
   if (!fault.empty()) return Fail(kBadArguments, fault);
   if (flags.bump < 0 || (flags.bump != 0) != flags.marks_compacted) {
@@ -582,6 +584,10 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   }
   if (error.empty()) error = ChooseKeys(flags);
   if (!error.empty()) return Fail(kError, error);
+  std::optional<EarlyRestoreMark> mark;
+  if (!is_of_node && !flags.is_dry_run) {
+    if (const auto directories = FindMemberDirectories(flags); directories.ok()) mark.emplace(*directories);
+  }
   // The progress and the checksum have threads of their own, so the queries come first.
   const KnownRevisions known = flags.bump != 0 ? QueryOtherFolders(context, flags) : KnownRevisions();
   Progress progress;
@@ -613,7 +619,7 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   found.PrintNotes();
   if (flags.is_dry_run) return RunDryRestore(context, flags, &found);
   Keywayd::Said said;
-  error = Restore(found.state.get(), flags, on_progress, &said);
+  error = Restore(found.state.get(), flags, on_progress, &mark, &said);
   if (!error.empty()) return fail(kError);
   progress.Hide();
   if (flags.is_quiet) return kOk;

@@ -28,20 +28,6 @@ uid_t FindOwnerId(const fs::path& path) {
   return ::stat(path.c_str(), &status) == 0 ? status.st_uid : 0;
 }
 
-// The owner of `path` gets all that the backup has. Returns an error text.
-std::string CheckOwnerIsIntended(const fs::path& path) {
-  struct stat parent = {};
-  return WalkPath(path, [&](const std::string& place, const struct stat& info) {
-    if (::geteuid() == 0 && CouldBePlanted(info, parent) && !IsTrusted(info.st_uid)) {
-      return place + " belongs to user " + std::to_string(info.st_uid) +
-             ", who would get the data, and any user could have created it there. Restore as that user, or "
-             "choose another directory";
-    }
-    if (!S_ISLNK(info.st_mode)) parent = info;
-    return std::string();
-  });
-}
-
 bool IsWritableOnlyByRoot(const struct stat& status) {
   return status.st_uid == 0 && (status.st_mode & 022) == 0;
 }
@@ -74,6 +60,19 @@ std::string CreateForOwnerOf(const fs::path& model, const fs::path& directory,
 }
 
 }  // namespace
+
+std::string CheckOwnerIsIntended(const fs::path& path) {
+  struct stat parent = {};
+  return WalkPath(path, [&](const std::string& place, const struct stat& info) {
+    if (::geteuid() == 0 && CouldBePlanted(info, parent) && !IsTrusted(info.st_uid)) {
+      return place + " belongs to user " + std::to_string(info.st_uid) +
+             ", who would get the data, and any user could have created it there. Restore as that user, or "
+             "choose another directory";
+    }
+    if (!S_ISLNK(info.st_mode)) parent = info;
+    return std::string();
+  });
+}
 
 absl::StatusOr<MemberDirectories> FindMemberDirectories(const RestoreFlags& flags) {
   if (!flags.config_file.empty()) {

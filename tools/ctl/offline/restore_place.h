@@ -17,6 +17,9 @@ struct MemberDirectories {
   std::filesystem::path store, log;  // Each is empty if its plugin has no option `dir`.
 };
 
+// The owner of `path` gets all that the backup has. Returns an error text.
+std::string CheckOwnerIsIntended(const std::filesystem::path& path);
+
 absl::StatusOr<MemberDirectories> FindMemberDirectories(const RestoreFlags& flags);
 
 // Makes this process the user who has to own the store. The threads for the checksum and the progress may be running, but

@@ -62,7 +62,9 @@ std::vector<SiteView> CollectSiteViews(const Context& context, const std::string
           return client->Call(kInspectSites, keywaypb::InspectClusterRequest(), view);
         });
     for (auto& answer : answers) {
-      if (answer.code == kOk && !answer.response.sites().empty())
+      const bool is_other_cluster =
+          answer.response.header().cluster_id() != views.front().response.header().cluster_id();
+      if (answer.code == kOk && (!answer.response.sites().empty() || is_other_cluster))
         add_view(std::move(answer.response), std::ranges::count(given, answer.endpoint) != 0);
     }
   }
@@ -84,7 +86,7 @@ std::vector<ClusterSide> FindSides(const Context& context, const std::string& fi
   std::vector<SiteView> views = CollectSiteViews(context, first_endpoint, std::move(first));
   // Within an epoch, the operator's endpoints decide whose view is shown.
   std::ranges::stable_sort(views, std::greater(), [](const SiteView& one) {
-    return std::tuple(doctor::GetEpoch(one.response.header().raft_term()), !IsFromFencedMember(one.response),
+    return std::tuple(!one.response.sites().empty(), doctor::GetEpoch(one.response.header().raft_term()), !IsFromFencedMember(one.response),
                       one.is_given, FindOwnLeader(one.response) != nullptr);
   });
   std::vector<ClusterSide> sides;
