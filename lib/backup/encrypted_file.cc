@@ -12,6 +12,8 @@ namespace {
 constexpr size_t kEncryptedPageBytes = 4096;
 constexpr size_t kSealedChunkBytes = 64 << 10;
 constexpr size_t kPlainChunkBytes = kSealedChunkBytes - cipher::kOverheadBytes;
+// Neighboring nodes of the database share a chunk, and etcd scatters its small nodes over the file.
+constexpr uint64_t kCachedChunksMax = 256;
 constexpr char kPaddingMark = '\x80';
 constexpr std::string_view kBackupKeyPurpose = "backup";
 
@@ -66,38 +68,95 @@ std::string BackupEncryptor::Finish() {
   return rest += digest_.End();
 }
 
-std::string DecryptBackup(std::string_view file, const kw_keys& master_keys, char* out, size_t* out_bytes) {
-  const std::string_view header = file.substr(0, kEncryptedBackupHeaderBytes);
-  const std::string_view rest = file.substr(header.size());
-  if (header.size() != kEncryptedBackupHeaderBytes ||
-      rest.size() < kEncryptedPageBytes + kBackupDigestBytes) {
-    return "is truncated";
-  }
+std::string BackupDecryptor::Open(uint64_t file_bytes, ReadBytes read_file, const kw_keys& master_keys) {
+  if (file_bytes < kEncryptedBackupHeaderBytes + kEncryptedPageBytes + kBackupDigestBytes) return "is truncated";
+  read_file_ = std::move(read_file);
+  std::string_view header;
+  std::string error = read_file_(0, kEncryptedBackupHeaderBytes, &sealed_, &header);
+  if (!error.empty()) return error;
   const std::string_view wrapped = header.substr(kEncryptedBackupMark.size(), cipher::kWrappedKeyBytes);
   cipher::Key data_key = {};
   const cipher::Unwrapped unwrapped = cipher::UnwrapKey(master_keys, kBackupKeyPurpose, wrapped, &data_key);
-  if (unwrapped == cipher::Unwrapped::kUnknownMasterKey) {
+  needs_key_ = unwrapped == cipher::Unwrapped::kUnknownMasterKey;
+  if (needs_key_) {
     return "needs master key " + cipher::ShowKeyId(wrapped) +
            ", which is not among the given keys: wrong master key. Add the key that was current when the "
            "backup "
            "was taken";
   }
   if (unwrapped != cipher::Unwrapped::kOk) return "is damaged: its data key fails authentication";
-  cipher::Opener opener(data_key);
-  const std::string header_digest = cipher::HashSha256(header);
-  std::string_view chunks = rest.substr(0, rest.size() - kBackupDigestBytes);
-  size_t bytes = 0;
-  for (uint64_t number = 0; !chunks.empty(); ++number) {
-    const std::string_view chunk = chunks.substr(0, kSealedChunkBytes);
-    chunks.remove_prefix(chunk.size());
-    if (!opener.Open(continuous::MakeBlockPosition(header_digest, number, chunks.empty()), Slice(chunk),
-                     reinterpret_cast<uint8_t*>(out + bytes))) {
-      return "is damaged or truncated: chunk " + std::to_string(number) + " fails authentication";
-    }
-    bytes += cipher::PlainBytes(Slice(chunk));
+  opener_.emplace(data_key);
+  header_digest_ = cipher::HashSha256(header);
+  sealed_bytes_ = file_bytes - kEncryptedBackupHeaderBytes - kBackupDigestBytes;
+  const uint64_t last_number = (sealed_bytes_ - 1) / kSealedChunkBytes;
+  is_authenticated_.assign(last_number + 1, false);
+  std::string_view last;
+  if (error = LoadChunk(last_number, &last); !error.empty()) return error;
+  const size_t mark = last.find_last_not_of('\0');
+  if (mark == std::string_view::npos || last[mark] != kPaddingMark) return "has invalid padding";
+  plain_bytes_ = (last_number * kPlainChunkBytes) + mark;
+  return "";
+}
+
+size_t BackupDecryptor::GetSealedBytes(uint64_t number) const {
+  return std::min<uint64_t>(kSealedChunkBytes, sealed_bytes_ - (number * kSealedChunkBytes));
+}
+
+std::string BackupDecryptor::DecryptChunk(uint64_t number, char* out) {
+  std::string_view sealed;
+  std::string error = read_file_(kEncryptedBackupHeaderBytes + (number * kSealedChunkBytes),
+                                 GetSealedBytes(number), &sealed_, &sealed);
+  if (!error.empty()) return error;
+  const bool is_last = number + 1 == is_authenticated_.size();
+  if (!opener_->Open(continuous::MakeBlockPosition(header_digest_, number, is_last), Slice(sealed),
+                     reinterpret_cast<uint8_t*>(out))) {
+    return "is damaged or truncated: chunk " + std::to_string(number) + " fails authentication";
   }
-  *out_bytes = std::string_view(out, bytes).find_last_not_of('\0');
-  return *out_bytes != std::string_view::npos && out[*out_bytes] == kPaddingMark ? "" : "has invalid padding";
+  is_authenticated_[number] = true;
+  return "";
+}
+
+// The plain text is valid until the next call.
+std::string BackupDecryptor::LoadChunk(uint64_t number, std::string_view* out) {
+  CachedChunk& cached = cache_[number % kCachedChunksMax];
+  if (cached.number != number) {
+    cached.number.reset();
+    cached.plain.resize(std::max(GetSealedBytes(number), cipher::kOverheadBytes) - cipher::kOverheadBytes);
+    if (std::string error = DecryptChunk(number, cached.plain.data()); !error.empty()) return error;
+    cached.number = number;
+  }
+  *out = cached.plain;
+  return "";
+}
+
+std::string BackupDecryptor::Read(uint64_t offset, size_t count, std::string* buffer, std::string_view* out) {
+  if (offset > plain_bytes_ || count > plain_bytes_ - offset) return "is truncated";
+  if (buffer->size() < count) buffer->resize(count);
+  for (size_t done = 0; done < count;) {
+    const uint64_t number = (offset + done) / kPlainChunkBytes;
+    const size_t skipped = (offset + done) % kPlainChunkBytes;
+    const size_t taken = std::min(count - done, kPlainChunkBytes - skipped);
+    // A whole chunk needs no copy, and no other read shares it.
+    const bool is_whole = taken == kPlainChunkBytes;
+    std::string_view chunk;
+    std::string error = is_whole ? DecryptChunk(number, buffer->data() + done) : LoadChunk(number, &chunk);
+    if (!error.empty()) return error;
+    if (!is_whole) chunk.copy(buffer->data() + done, taken, skipped);
+    done += taken;
+  }
+  *out = {buffer->data(), count};
+  return "";
+}
+
+std::string BackupDecryptor::AuthenticateUnreadChunks(const std::function<void(uint64_t bytes)>& on_progress) {
+  std::string plain(kPlainChunkBytes, '\0');
+  auto count = static_cast<uint64_t>(std::count(is_authenticated_.begin(), is_authenticated_.end(), true));
+  for (uint64_t number = 0; number < is_authenticated_.size(); ++number) {
+    if (is_authenticated_[number]) continue;
+    if (std::string error = DecryptChunk(number, plain.data()); !error.empty()) return error;
+    on_progress(++count * kSealedChunkBytes);
+  }
+  return "";
 }
 
 }  // namespace keyway

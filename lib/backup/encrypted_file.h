@@ -13,8 +13,12 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "backup/digest.h"
 #include "keyway/cipher.hpp"
@@ -54,9 +58,46 @@ class BackupEncryptor {
   BackupDigest digest_;
 };
 
-// Decrypts a whole file, including its checksum, which it does not verify. `out` has space for file.size() bytes. Returns an
-// error text that continues a sentence whose subject is the file.
-std::string DecryptBackup(std::string_view file, const kw_keys& master_keys, char* out, size_t* out_bytes);
+// Reads any part of an encrypted backup's plain text, and decrypts only the chunks of that part. It keeps at most 16 MiB,
+// and one bit for each chunk. It does not verify the checksum. Its error texts continue a sentence whose subject is the
+// file. It belongs to one thread.
+class BackupDecryptor {
+ public:
+  // Sets `out` to `count` bytes, which may be kept in `buffer`. Returns an error text.
+  using ReadBytes =
+      std::function<std::string(uint64_t offset, size_t count, std::string* buffer, std::string_view* out)>;
+
+  // Authenticates the header and the last chunk, which detects a truncation. `file_bytes` includes the checksum.
+  std::string Open(uint64_t file_bytes, ReadBytes read_file, const kw_keys& master_keys);
+  // Returns whether Open() has failed because the file's master key was not given.
+  [[nodiscard]] bool needs_key() const { return needs_key_; }
+  [[nodiscard]] uint64_t plain_bytes() const { return plain_bytes_; }
+
+  // Is a ReadBytes for the plain text. All bytes that it returns are authentic.
+  std::string Read(uint64_t offset, size_t count, std::string* buffer, std::string_view* out);
+  // Authenticates the chunks that were never read. `on_progress` receives the size of all authenticated chunks.
+  std::string AuthenticateUnreadChunks(const std::function<void(uint64_t bytes)>& on_progress);
+  // Frees the memory of the chunks that were kept for later reads.
+  void DropCache() { cache_.clear(); }
+
+ private:
+  struct CachedChunk {
+    std::optional<uint64_t> number;
+    std::string plain;
+  };
+
+  [[nodiscard]] size_t GetSealedBytes(uint64_t number) const;
+  std::string DecryptChunk(uint64_t number, char* out);
+  std::string LoadChunk(uint64_t number, std::string_view* out);
+
+  ReadBytes read_file_;
+  std::optional<cipher::Opener> opener_;
+  std::string header_digest_, sealed_;
+  uint64_t sealed_bytes_ = 0, plain_bytes_ = 0;  // Of all chunks.
+  std::vector<bool> is_authenticated_;           // By chunk.
+  std::map<uint64_t, CachedChunk> cache_;        // By the chunk's number modulo the capacity.
+  bool needs_key_ = false;
+};
 
 inline constexpr size_t kEncryptedBackupHeaderBytes = 4096;
 

@@ -28,14 +28,24 @@ class EncryptedBackup : public testing::Test {
     file += encryptor.Add(plain.substr(plain.size() / 3));
     return file += encryptor.Finish();
   }
+  std::string Open(const std::string& file, BackupDecryptor* decryptor) {
+    const auto read = [this, &file](uint64_t offset, size_t count, std::string*, std::string_view* out) {
+      *out = std::string_view(file).substr(offset, count);
+      read_bytes_ += count;
+      return std::string();
+    };
+    return decryptor->Open(file.size(), read, *keys_.table());
+  }
   // Returns the plain text, or the error.
   std::string Decrypt(const std::string& file) {
-    std::string plain(file.size(), '\0');
-    size_t bytes = 0;
-    const std::string error = DecryptBackup(file, *keys_.table(), plain.data(), &bytes);
-    return error.empty() ? plain.substr(0, bytes) : error;
+    BackupDecryptor decryptor;
+    std::string buffer, error = Open(file, &decryptor);
+    std::string_view plain;
+    if (error.empty()) error = decryptor.Read(0, decryptor.plain_bytes(), &buffer, &plain);
+    return error.empty() ? std::string(plain) : error;
   }
 
+  size_t read_bytes_ = 0;
   KeySource keys_;
 };
 
@@ -61,6 +71,27 @@ TEST_F(EncryptedBackup, RejectsChangedMovedAndMissingChunks) {
   for (const std::string& bad : {flipped, swapped, other_base, cut}) {
     EXPECT_THAT(Decrypt(bad), testing::HasSubstr("fails authentication"));
   }
+}
+
+TEST_F(EncryptedBackup, ReadsAnyRangeFromItsOwnChunks) {
+  constexpr size_t kChunk = 65504;
+  std::string plain;
+  for (int number = 0; plain.size() < 260 * kChunk; ++number) plain += std::to_string(number) + std::string(99, ' ');
+  const std::string file = Encrypt(plain);
+  BackupDecryptor decryptor;
+  ASSERT_EQ(Open(file, &decryptor), "");
+  std::string buffer;
+  std::string_view part;
+  // Chunks 1 and 257 share a slot of the cache.
+  for (const size_t offset : {size_t{0}, kChunk - 1, kChunk, 257 * kChunk, kChunk + 1}) {
+    for (const size_t count : {size_t{0}, size_t{1}, kChunk - 1, kChunk, kChunk + 1, 3 * kChunk}) {
+      read_bytes_ = 0;
+      ASSERT_EQ(decryptor.Read(offset, count, &buffer, &part), "");
+      EXPECT_TRUE(part == plain.substr(offset, count)) << offset << " " << count;
+      EXPECT_LE(read_bytes_, count + (2 * 65536));
+    }
+  }
+  EXPECT_EQ(decryptor.Read(plain.size(), 1, &buffer, &part), "is truncated");
 }
 
 TEST_F(EncryptedBackup, OpensWithAnOlderKeyAndNamesAMissingOne) {

@@ -277,8 +277,12 @@ continuous::ReadResult BackupFolder::OpenFile(const std::string& name, BackupFil
   file->ReportTo(options.on_progress);
   error = file->OpenDescriptor(descriptor, options.checksum, GetPath(name));
   if (error.empty()) return {};
-  // The master key is looked for only after the checksum has proved the file intact.
-  return {.code = file->master_key_id().empty() ? Code::kInvalid : Code::kNeedsKey, .error = error};
+  return {.code = file->needs_key() ? Code::kNeedsKey : Code::kInvalid, .error = error};
+}
+
+uint64_t BackupFolder::GetFileBytes(const std::string& name) const {
+  const auto found = std::ranges::find(listing, name, &BackupPlace::File::name);
+  return found == listing.end() ? 0 : found->bytes;
 }
 
 const char* GetKindName(BackupChain::Kind kind) {

@@ -28,7 +28,7 @@ struct BackupOptions {
   ProgressCallback on_progress;    // It may be empty.
   // Applies BackupFile::DeferChecksum() to a single named file. The caller must use BackupState::FinishChecksum().
   bool defers_checksum = false;
-  // A refusal to choose among histories tells their numbers of keys, for which it reads a whole chain of each.
+  // A refusal to choose among histories tells the numbers of keys of small ones, for which it reads a chain of each.
   bool counts_keys = false;
   // Tests replace the folder and the clock with these.
   BackupPlace* maybe_place = nullptr;
@@ -83,7 +83,9 @@ struct BackupHistory : continuous::Branch {
   // BackupFolder::ReadOrigin() fills these and `record`. `members` has NAME and NAME=PEER_URL for each member.
   bool has_origin = false;
   std::set<std::string> members;
-  std::optional<size_t> key_count;  // At its end. Only OfferHistories() counts the keys.
+  // Only OfferHistories() fills these, for the chain that reaches furthest. It counts the keys only if that is small.
+  uint64_t chain_bytes = 0;
+  std::optional<size_t> key_count;
 };
 
 // A directory or s3://BUCKET/FOLDER, as it was listed at one moment. It belongs to the main thread.
@@ -110,10 +112,13 @@ struct BackupFolder {
 
   // Sorts the chains into branches. Manual backups count only if the folder has nothing else.
   void FindHistories();
-  // Reads the record and the members from the history's newest full backup, if that is possible.
+  // Reads the record and the members from the history's newest full backup, if that is possible. It fetches only
+  // their pages.
   void ReadOrigin(BackupHistory* history);
   // Opens a full or incremental backup. The code tells a damaged file from one that could not be read.
   continuous::ReadResult OpenFile(const std::string& name, BackupFile* file);
+  // Returns the size that the listing has for a file, or 0.
+  [[nodiscard]] uint64_t GetFileBytes(const std::string& name) const;
   // Returns the path or URL of a file.
   [[nodiscard]] std::string GetPath(const std::string& name) const;
 };

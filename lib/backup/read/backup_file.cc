@@ -13,7 +13,6 @@
 #include <charconv>
 #include <cstring>
 #include <fstream>
-#include <unordered_map>
 #include <utility>
 
 #include "backup/continuous/segment.h"
@@ -35,6 +34,7 @@ constexpr size_t kSectorBytes = 512;  // No database ends within one, so what do
 constexpr size_t kRevisionBytes = 17;
 constexpr size_t kDeferredChecksumBytesMin = 32 << 20;  // The checksum of a smaller file takes no noticeable time.
 constexpr uint64_t kReportedBytesStep = 1 << 20;
+constexpr uint64_t kCopiedBytesStep = 1 << 20;
 
 constexpr std::string_view kIncrementPrefix = "keyway increment ";
 constexpr std::pair<uint64_t, uint64_t> kEtcdStorageVersionMax = {3, 8};
@@ -55,6 +55,19 @@ std::string CheckFormatNumber(const std::string& path, const char* kind, uint64_
   return path + " has " + kind + " format " + std::to_string(found) +
          ", and this version of Keyway reads up to format " + std::to_string(newest) +
          ". Use the newer version that wrote it";
+}
+
+// Each returns an error text if `head` starts a file of its kind in a newer format.
+std::string CheckEncryptedFormat(const std::string& path, std::string_view head) {
+  if (!head.starts_with(kEncryptedBackupPrefix)) return "";
+  const uint64_t format = ParseVersionNumber(head.substr(kEncryptedBackupPrefix.size()));
+  return CheckFormatNumber(path, "encrypted backup", format, kEncryptedBackupFormat);
+}
+
+std::string CheckIncrementFormat(const std::string& path, std::string_view head) {
+  if (!head.starts_with(kIncrementPrefix)) return "";
+  const uint64_t format = ParseVersionNumber(head.substr(kIncrementPrefix.size()));
+  return CheckFormatNumber(path, "incremental backup", format, kIncrementalBackupFormat);
 }
 
 uint64_t BigEndian(std::string_view bytes) {
@@ -105,7 +118,7 @@ BackupFile::BackupFile() = default;
 
 BackupFile::~BackupFile() {
   digest_.reset();  // Its thread reads the mapping.
-  if (mapped_bytes_ != 0) ::munmap(const_cast<char*>(bytes_.data()), mapped_bytes_);
+  if (!bytes_.empty()) ::munmap(const_cast<char*>(bytes_.data()), bytes_.size());
 }
 
 std::string BackupFile::Map(int file) {
@@ -123,7 +136,11 @@ std::string BackupFile::Map(int file) {
     void* const bytes = ::mmap(nullptr, size, PROT_READ, MAP_PRIVATE, file, 0);
     if (bytes == MAP_FAILED) error = path_ + ": " + std::strerror(errno);
     if (error.empty()) bytes_ = {static_cast<const char*>(bytes), size};
-    mapped_bytes_ = bytes_.size();
+    file_bytes_ = bytes_.size();
+    read_file_ = [this](uint64_t offset, size_t count, std::string*, std::string_view* out) {
+      *out = bytes_.substr(offset, count);
+      return std::string();
+    };
   }
   ::close(file);
   return error;
@@ -137,14 +154,15 @@ std::string BackupFile::VerifyWhile(Checksum checksum, const std::function<std::
            " is truncated or not a backup: it does not end with a checksum. For etcd's member/snap/db, use "
            "`keywayctl import`";
   }
-  content_ = bytes_.substr(0, bytes_.size() - (has_checksum_ ? kBackupDigestBytes : 0));
+  const std::string_view content = bytes_.substr(0, bytes_.size() - (has_checksum_ ? kBackupDigestBytes : 0));
   if (!has_checksum_ && checksum == Checksum::kIfThere) return parse();  // An import needs no ID.
-  if (checksum != Checksum::kIgnored) id_ = bytes_.substr(content_.size());
-  digest_ = std::make_unique<BackgroundDigest>(content_);
+  if (checksum != Checksum::kIgnored) id_ = bytes_.substr(content.size());
+  digest_ = std::make_unique<BackgroundDigest>(content);
   defers_checksum_ = defers_checksum_ && !id_.empty() && bytes_.size() >= kDeferredChecksumBytesMin;
   std::string error = parse();
   if (error.empty() && defers_checksum_) return "";
   std::string damage = FinishChecksum();
+  needs_key_ = needs_key_ && damage.empty();
   return damage.empty() ? error : damage;
 }
 
@@ -165,26 +183,46 @@ void BackupFile::ReportVerified(uint64_t bytes) const {
   if (on_progress_) on_progress_("verifying", std::min<uint64_t>(bytes, bytes_.size()), bytes_.size());
 }
 
-// The plain text stays in memory, so that it never reaches a file. The ID remains that of the encrypted file.
-std::string BackupFile::Decrypt() {
-  master_key_id_ = MasterKeyOfBackup(bytes_);
+// The ID remains that of the encrypted file.
+std::string BackupFile::OpenEncryption() {
+  std::string buffer;
+  std::string_view head;
+  std::string error = read_file_(0, std::min<uint64_t>(file_bytes_, kEncryptedBackupHeadBytes), &buffer, &head);
+  if (!error.empty()) return path_ + " " + error;
+  if (!head.starts_with(kEncryptedBackupPrefix)) return "";
+  if (error = CheckEncryptedFormat(path_, head); !error.empty()) return error;
+  master_key_id_ = MasterKeyOfBackup(head);
   if (master_key_id_.empty()) return path_ + " is damaged: the header of its encryption is invalid";
-  const kw_keys* keys = nullptr;
-  if (std::string error = GetMasterKeys(&keys); !error.empty()) return error;
+  const kw_keys* keys = maybe_keys_;
+  if (keys == nullptr) error = GetMasterKeys(&keys);
+  needs_key_ = keys == nullptr || !error.empty();
+  if (!error.empty()) return error;
   if (keys == nullptr) return ExplainMissingKey(path_) + " with master key " + master_key_id_;
-  void* const memory =
-      ::mmap(nullptr, mapped_bytes_, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  if (memory == MAP_FAILED) {
-    return path_ + " needs " + std::to_string(mapped_bytes_ >> 20) +
-           " MiB of memory to be decrypted: " + std::strerror(errno);
-  }
-  if (on_progress_) on_progress_("decrypting", 0, 0);
-  size_t size = 0;
-  const std::string error = DecryptBackup(bytes_, *keys, static_cast<char*>(memory), &size);
-  ::munmap(const_cast<char*>(bytes_.data()), mapped_bytes_);
-  bytes_ = {static_cast<const char*>(memory), error.empty() ? size : 0};
-  content_ = bytes_.substr(0, bytes_.size() - std::min(bytes_.size(), kBackupDigestBytes));
+  decryptor_ = std::make_unique<BackupDecryptor>();
+  error = decryptor_->Open(file_bytes_, read_file_, *keys);
+  needs_key_ = decryptor_->needs_key();
   return error.empty() ? "" : path_ + " " + error;
+}
+
+std::string BackupFile::ReadPlainText(uint64_t offset, size_t count, std::string* buffer,
+                                      std::string_view* out) const {
+  const std::string error =
+      decryptor_ ? decryptor_->Read(offset, count, buffer, out) : read_file_(offset, count, buffer, out);
+  if (error.empty()) return "";
+  if (read_error_.empty()) read_error_ = path_ + " " + error;
+  return read_error_;
+}
+
+std::string BackupFile::CopyPlainText(const std::function<std::string(std::string_view)>& write) const {
+  const uint64_t total_bytes = decryptor_ ? decryptor_->plain_bytes() : file_bytes_;
+  std::string buffer, error;
+  for (uint64_t offset = 0; offset < total_bytes && error.empty(); offset += kCopiedBytesStep) {
+    std::string_view part;
+    error = ReadPlainText(offset, std::min(total_bytes - offset, kCopiedBytesStep), &buffer, &part);
+    if (error.empty()) error = write(part);
+    if (on_progress_) on_progress_("decrypting", offset + part.size(), total_bytes);
+  }
+  return error;
 }
 
 std::string BackupFile::Open(const std::string& path, Checksum checksum, const std::string& name) {
@@ -196,38 +234,59 @@ std::string BackupFile::Open(const std::string& path, Checksum checksum, const s
 std::string BackupFile::OpenDescriptor(int file, Checksum checksum, const std::string& name) {
   path_ = name;
   std::string error = Map(file);
-  const bool is_encrypted = bytes_.starts_with(kEncryptedBackupPrefix);
-  if (is_encrypted) {
-    defers_checksum_ = false;  // The decryption replaces the mapping.
-    const uint64_t format = ParseVersionNumber(bytes_.substr(kEncryptedBackupPrefix.size()));
-    error = CheckFormatNumber(path_, "encrypted backup", format, kEncryptedBackupFormat);
-    if (error.empty()) error = VerifyWhile(checksum, [] { return std::string(); });
-    if (error.empty()) error = Decrypt();
-  }
-  if (error.empty() && bytes_.starts_with(kIncrementPrefix)) {
-    const uint64_t format = ParseVersionNumber(bytes_.substr(kIncrementPrefix.size()));
-    error = CheckFormatNumber(path_, "incremental backup", format, kIncrementalBackupFormat);
-  }
-  if (error.empty()) error = is_encrypted ? Parse() : VerifyWhile(checksum, [this] { return Parse(); });
+  // A newer format may end differently, so its number comes before the checksum.
+  if (error.empty()) error = CheckEncryptedFormat(path_, bytes_);
+  if (error.empty()) error = CheckIncrementFormat(path_, bytes_);
+  if (error.empty()) error = VerifyWhile(checksum, [this] { return Parse(); });
   on_record_ = nullptr;
   return error;
 }
 
-std::string BackupFile::Parse() {
-  std::string error;
-  if (content_.starts_with(kIncrementMark) && content_.size() > kIncrementHeadBytes) {
-    base_id_ = content_.substr(kIncrementMark.size(), kBackupDigestBytes);
+std::string BackupFile::OpenUnverified(uint64_t file_bytes, bbolt::Reader::ReadBytes read, const std::string& name) {
+  path_ = name;
+  file_bytes_ = file_bytes;
+  read_file_ = std::move(read);
+  return OpenDatabase();
+}
+
+std::string BackupFile::OpenDatabase() {
+  std::string error = OpenEncryption();
+  if (!error.empty()) return error;
+  uint64_t size = decryptor_ ? decryptor_->plain_bytes() : file_bytes_;
+  if (decryptor_ || has_checksum_) size -= std::min<uint64_t>(size, kBackupDigestBytes);
+  std::string buffer;
+  std::string_view head;
+  error = ReadPlainText(0, std::min<uint64_t>(size, kIncrementHeadBytes), &buffer, &head);
+  if (error.empty()) error = CheckIncrementFormat(path_, head);
+  if (!error.empty()) return error;
+  uint64_t start = 0;
+  if (head.starts_with(kIncrementMark) && size > kIncrementHeadBytes) {
+    base_id_ = head.substr(kIncrementMark.size(), kBackupDigestBytes);
     for (size_t i = 0; i < 8; ++i) {
-      base_end_ |= int64_t{static_cast<uint8_t>(content_[kIncrementMark.size() + kBackupDigestBytes + i])}
-                   << (8 * i);
+      base_end_ |= int64_t{static_cast<uint8_t>(head[kIncrementMark.size() + kBackupDigestBytes + i])} << (8 * i);
     }
-    content_.remove_prefix(kIncrementHeadBytes);
+    start = kIncrementHeadBytes;
   }
-  if (!database_.Open(content_, &error)) return path_ + ": " + error;
+  const auto read = [this, start](uint64_t offset, size_t count, std::string* node, std::string_view* out) {
+    return ReadPlainText(start + offset, count, node, out);
+  };
+  if (!database_.Open(size - start, read, &error)) return read_error_.empty() ? path_ + ": " + error : read_error_;
   if (error = CheckFormat(); !error.empty()) return error;
-  if (!database_.Has("key")) return path_ + " is not an etcd database: it has no bucket \"key\"";
-  error = Summarize();
-  return error.empty() ? "" : path_ + ": " + error;
+  if (!read_error_.empty()) return read_error_;
+  return database_.Has("key") ? "" : path_ + " is not an etcd database: it has no bucket \"key\"";
+}
+
+std::string BackupFile::Parse() {
+  std::string error = OpenDatabase();
+  if (!error.empty()) return error;
+  if (error = Summarize(); !error.empty()) return read_error_.empty() ? path_ + ": " + error : read_error_;
+  if (decryptor_) {
+    // No scan reads the free pages.
+    error = decryptor_->AuthenticateUnreadChunks([this](uint64_t bytes) { ReportVerified(bytes); });
+    decryptor_->DropCache();
+  }
+  ReportVerified(bytes_.size());
+  return error.empty() ? "" : path_ + " " + error;
 }
 
 // Keyway reports a configurable etcd version, so etcd's storage version counts only in a file without Keyway's mark.
@@ -273,7 +332,6 @@ std::string BackupFile::Summarize() {
     if (!is_read) return error;
     if (!fault.empty()) return fault;
   }
-  ReportVerified(bytes_.size());
   summary_.bytes = database_.bytes();
   return "";
 }
@@ -294,12 +352,14 @@ BackupTotals BackupFile::ComputeTotals() const {
 
 void BackupFile::Visit(std::string_view bucket,
                        const std::function<void(std::string_view, std::string_view)>& visit) const {
-  std::string ignored;
   if (!database_.Has(bucket)) return;
-  (void)database_.Scan(bucket, &ignored, [&](std::string_view key, std::string_view value) {
+  std::string error;
+  const bool is_read = database_.Scan(bucket, &error, [&](std::string_view key, std::string_view value) {
     visit(key, value);
     return true;
   });
+  if (!is_read && read_error_.empty()) read_error_ = path_ + ": " + error;
+  if (decryptor_) decryptor_->DropCache();  // A restore keeps all files of a chain open.
 }
 
 void BackupFile::VisitRecords(int64_t after, int64_t up_to,
@@ -331,8 +391,7 @@ void AddToFingerprint(const BackupRecord& record, Fingerprinter* fingerprinter) 
 uint32_t BackupFile::HashKv(int64_t revision) const {
   bool is_of_keyway = false;  // Its store lacks the empty record that marks a revision bump in the file.
   Visit("meta", [&](std::string_view key, std::string_view) { is_of_keyway |= key == EtcdFile::kFormatKey; });
-  std::unordered_map<std::string_view, std::pair<std::string_view, bool>>
-      newest;  // Of each key: where, and its end.
+  LiveKeys keys;
   const auto visit = [&](const std::function<void(const BackupRecord&)>& take) {
     Visit("key", [&](std::string_view key, std::string_view value) {
       if (is_of_keyway && value.empty()) return;
@@ -340,13 +399,12 @@ uint32_t BackupFile::HashKv(int64_t revision) const {
       if (ReadRecord(key, value, &record) && record.revision <= revision) take(record);
     });
   };
-  visit([&](const BackupRecord& record) { newest[record.key] = {record.revision_key, record.is_tombstone}; });
+  visit([&](const BackupRecord& record) { keys.Add(record); });
   // Where no key is left, etcd takes that for a store without compaction.
-  const bool has_key =
-      std::any_of(newest.begin(), newest.end(), [](const auto& one) { return !one.second.second; });
+  const bool has_key = keys.size() != 0;
   uint32_t hash = kw_crc32c(0, "key", 3);
   visit([&](const BackupRecord& record) {
-    const bool is_kept = !record.is_tombstone && newest[record.key].first == record.revision_key;
+    const bool is_kept = !record.is_tombstone && keys.IsCurrent(record);
     if (has_key && !is_kept && record.revision <= summary_.compact_revision) return;
     // Some versions keep this one, and some do not.
     if (record.is_tombstone && record.revision == summary_.compact_revision) return;
@@ -403,7 +461,11 @@ std::string CheckFollows(const BackupFile& increment, const BackupFile& base) {
            ", which ends at " + end +
            ". An incremental backup would miss the revisions in between. Take a full backup";
   }
-  if (!HasDataOfBase(increment, base)) {
+  const bool has_data_of_base = HasDataOfBase(increment, base);
+  for (const BackupFile* const file : {&increment, &base}) {
+    if (!file->read_error().empty()) return file->read_error();
+  }
+  if (!has_data_of_base) {
     return "the member's data at revision " + end + " differs from the end of " + base.path() +
            ". The member belongs to another cluster, or has not reached that revision yet, or its cluster was "
            "restored or recovered since. Take a full backup";

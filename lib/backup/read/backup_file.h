@@ -3,6 +3,9 @@
 // BackupFile: the database of an etcd or Keyway, as `snapshot save` writes it, with its SHA-256 behind it, or as it lies in
 // member/snap/db of an etcd that is stopped. What its buckets hold: keyway/etcd_file.hpp.
 // Or an increment on another one: backup/increment.h.
+//
+// The file is mapped. An encrypted one is decrypted node by node whenever it is visited, so its plain text is never whole
+// in memory and never in a file. The arguments of a visitor therefore live only for the call. It belongs to one thread.
 #pragma once
 
 #include <cstdint>
@@ -16,6 +19,7 @@
 #include "backup/progress.h"
 #include "keyway/backup_proof.hpp"
 #include "keyway/bbolt/reader.hpp"
+#include "keyway/keys.h"
 
 namespace keyway {
 
@@ -44,6 +48,7 @@ struct BackupRecord {
 };
 
 class BackgroundDigest;
+class BackupDecryptor;
 
 class BackupFile {
  public:
@@ -60,22 +65,31 @@ class BackupFile {
   // `on_progress` follows Open() and FinishChecksum(). It may be empty.
   void ReportTo(ProgressCallback on_progress) { on_progress_ = std::move(on_progress); }
   const ProgressCallback& on_progress() const { return on_progress_; }
-  // Lets Open() succeed while the checksum of a large file is still being computed. The file is well-formed then, but
-  // nothing that is made from it may take effect before FinishChecksum() has succeeded.
+  // Lets Open() succeed while the checksum of a large file is still being computed. The file is well-formed then, and
+  // authentic if it is encrypted, but nothing that is made from it may take effect before FinishChecksum() has succeeded.
   void DeferChecksum() { defers_checksum_ = true; }
+  // Replaces the master keys of the process (process_keys.h). `keys` must outlive Open().
+  void UseKeys(const kw_keys& keys) { maybe_keys_ = &keys; }
   // Waits for the checksum. Returns an error text if it is wrong, also when it is called again.
   std::string FinishChecksum();
   // Opens it and reads all of it. Returns an error text, which names the file; `name`: by another name than its path.
   std::string Open(const std::string& path, Checksum checksum, const std::string& name = "");
   // Does the same for an open file, and closes it.
   std::string OpenDescriptor(int file, Checksum checksum, const std::string& name);
+  // Reads only the first pages and the root, so that Visit() can fetch a small bucket of a large or remote file. The
+  // checksum is not verified, and there is no ID or summary. The error texts of `read` continue a sentence about the file.
+  std::string OpenUnverified(uint64_t file_bytes, bbolt::Reader::ReadBytes read, const std::string& name);
 
   const std::string& path() const { return path_; }
   const std::string& id() const { return id_; }  // SHA-256 of all but the checksum.
   // The ID of the master key in hexadecimal, or "" if the file is not encrypted.
   const std::string& master_key_id() const { return master_key_id_; }
-  // The whole file as it would be without encryption.
-  std::string_view plain_bytes() const { return bytes_; }
+  // Returns whether Open() has failed only because the master key is missing.
+  bool needs_key() const { return needs_key_; }
+  // The first failure of a visit, or "". It means that the file has changed since Open(), and that visits were incomplete.
+  const std::string& read_error() const { return read_error_; }
+  // Passes the whole file, as it would be without encryption, to `write`. Both return an error text.
+  std::string CopyPlainText(const std::function<std::string(std::string_view)>& write) const;
   const BackupSummary& summary() const { return summary_; }
   // Reads the whole file again.
   BackupTotals ComputeTotals() const;
@@ -86,7 +100,7 @@ class BackupFile {
   // Incremental backups of etcd and of Keyway 0.3.0 or earlier have no proof.
   std::optional<BackupProof> ReadProof() const;
 
-  // Of a bucket; nothing if it is not there. All of it has been read before.
+  // Of a bucket; nothing if it is not there. Check read_error() afterwards.
   void Visit(std::string_view bucket,
              const std::function<void(std::string_view, std::string_view)>& visit) const;
   // Records after one revision up to another, in order.
@@ -100,16 +114,21 @@ class BackupFile {
  private:
   std::string Map(int file);
   std::string VerifyWhile(Checksum checksum, const std::function<std::string()>& parse);
-  std::string Decrypt();
+  std::string OpenEncryption();
+  std::string ReadPlainText(uint64_t offset, size_t count, std::string* buffer, std::string_view* out) const;
   void ReportVerified(uint64_t bytes) const;
+  std::string OpenDatabase();
   std::string Parse();
   std::string CheckFormat() const;
   std::string Summarize();
 
   std::string path_;
-  std::string_view bytes_;  // Mapped. The plain text of an encrypted file is in anonymous memory.
-  size_t mapped_bytes_ = 0;
-  std::string_view content_;
+  std::string_view bytes_;  // The mapping. It is empty after OpenUnverified().
+  bbolt::Reader::ReadBytes read_file_;
+  uint64_t file_bytes_ = 0;
+  const kw_keys* maybe_keys_ = nullptr;
+  std::unique_ptr<BackupDecryptor> decryptor_;  // It is null for a file in clear text.
+  mutable std::string read_error_;
   std::string id_, base_id_, master_key_id_;
   int64_t base_end_ = 0;
   bool has_checksum_ = false;
@@ -118,7 +137,7 @@ class BackupFile {
   std::function<void(const BackupRecord&)> on_record_;
   ProgressCallback on_progress_;
   std::unique_ptr<BackgroundDigest> digest_;  // It is set while the checksum is being computed.
-  bool defers_checksum_ = false, has_wrong_checksum_ = false;
+  bool defers_checksum_ = false, has_wrong_checksum_ = false, needs_key_ = false;
 };
 
 void AddToFingerprint(const BackupRecord& record, Fingerprinter* fingerprinter);

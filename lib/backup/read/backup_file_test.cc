@@ -6,9 +6,11 @@
 
 #include <fstream>
 
+#include "backup/encrypted_file.h"
 #include "backup/increment.h"
 #include "keyway/cipher.hpp"
 #include "keyway/etcd_file.hpp"
+#include "keyway/key_source.hpp"
 
 namespace keyway {
 namespace {
@@ -131,6 +133,125 @@ TEST_F(BackupFileTest, RefusesEveryChangedByte) {
   }
   EXPECT_NE(BackupFile().Open(Write("bare", whole, false), Checksum::kNeeded), "");
   EXPECT_EQ(BackupFile().Open(Write("bare", whole, false), Checksum::kIfThere), "");
+}
+
+class EncryptedBackupFileTest : public BackupFileTest {
+ protected:
+  static constexpr size_t kChunkBytes = 64 << 10;
+  static constexpr int64_t kLastRevision = 120;
+
+  EncryptedBackupFileTest() { EXPECT_EQ(keys_.Parse(std::string(64, '7')), ""); }
+  ~EncryptedBackupFileTest() override { ::unlink(path_.c_str()); }
+
+  // The database has several leaves, and is followed by chunks that no scan reads.
+  static std::string MakePlainText() {
+    const auto fill = [](EtcdFile* file) {
+      for (int64_t revision = 2; revision <= kLastRevision; ++revision) {
+        // Field 5 is a value of 16 KiB.
+        const std::string value = Version("k" + std::to_string(revision % 50), revision) + "\x2a\x80\x80\x01" +
+                                  std::string(16 << 10, static_cast<char>(revision));
+        file->Add(kw_snapshot_record{.revision = revision, .record = Slice(value)});
+      }
+      file->Add(kw_member{.id = 7, .name = Slice("seven")});
+      return file->Finish({.compact_revision = 60}, "3.7.0");
+    };
+    EtcdFile measure;
+    EtcdFile file(fill(&measure));
+    fill(&file);
+    const std::string content = file.output() + std::string(4 * kChunkBytes, '\0');
+    return content + cipher::HashSha256(content);
+  }
+  // Returns the file without its checksum.
+  std::string Encrypt(const std::string& plain) {
+    BackupEncryptor encryptor(*keys_.table(), "");
+    std::string file = encryptor.Add(plain);
+    file += encryptor.Finish();
+    return file.substr(0, file.size() - kBackupDigestBytes);
+  }
+  std::string Open(const std::string& content, BackupFile* file) {
+    file->UseKeys(*keys_.table());
+    return file->Open(path_ = Write("encrypted", content), Checksum::kNeeded);
+  }
+
+  KeySource keys_;
+  std::string path_;
+};
+
+TEST_F(EncryptedBackupFileTest, GivesTheSameResultsAsItsPlainText) {
+  const std::string plain = MakePlainText();
+  BackupFile clear, encrypted;
+  ASSERT_EQ(clear.Open(Write("full", plain, false), Checksum::kNeeded), "");
+  ASSERT_EQ(Open(Encrypt(plain), &encrypted), "");
+
+  EXPECT_EQ(encrypted.summary().revision, kLastRevision);
+  EXPECT_EQ(encrypted.ComputeTotals().keys, 50u);
+  EXPECT_EQ(encrypted.ComputeTotals().hash, clear.ComputeTotals().hash);
+  EXPECT_EQ(encrypted.HashKv(100), clear.HashKv(100));
+  std::string copy;
+  EXPECT_EQ(encrypted.CopyPlainText([&](std::string_view part) { return copy += part, std::string(); }), "");
+  EXPECT_TRUE(copy == plain);
+  EXPECT_EQ(encrypted.read_error(), "");
+}
+
+TEST_F(EncryptedBackupFileTest, OpeningRefusesAnyChangedOrMissingChunkDespiteAMatchingChecksum) {
+  const std::string whole = Encrypt(MakePlainText());
+  for (size_t at = kEncryptedBackupHeaderBytes; at < whole.size(); at += kChunkBytes) {
+    std::string changed = whole;
+    changed[at + 100] ^= 1;
+    for (const std::string& bad : {changed, whole.substr(0, at)}) {
+      BackupFile file;
+      EXPECT_NE(Open(bad, &file).find("truncated"), std::string::npos) << at;
+      EXPECT_FALSE(file.needs_key());
+    }
+  }
+}
+
+TEST_F(EncryptedBackupFileTest, OnlyAnIntactFileNeedsItsKey) {
+  const std::string whole = Encrypt(MakePlainText());
+  ASSERT_EQ(keys_.Parse(std::string(64, '8')), "");
+  BackupFile intact, damaged;
+  damaged.UseKeys(*keys_.table());
+
+  EXPECT_NE(Open(whole, &intact).find("needs master key"), std::string::npos);
+  EXPECT_TRUE(intact.needs_key());
+  path_ = Write("encrypted", whole + std::string(kBackupDigestBytes, 'x'), false);
+  EXPECT_NE(damaged.Open(path_, Checksum::kNeeded).find("checksum does not match"), std::string::npos);
+  EXPECT_FALSE(damaged.needs_key());
+}
+
+TEST_F(EncryptedBackupFileTest, AChangeAfterOpeningIsReported) {
+  const std::string whole = Encrypt(MakePlainText());
+  BackupFile file;
+  ASSERT_EQ(Open(whole, &file), "");
+  const size_t at = whole.size() / 2;
+  std::fstream(path_).seekp(static_cast<std::streamoff>(at)).put(static_cast<char>(whole[at] ^ 1));
+
+  int64_t revision = 0;
+  file.VisitRecords(0, kLastRevision, [&](const BackupRecord& record) { revision = record.revision; });
+
+  EXPECT_LT(revision, kLastRevision);
+  EXPECT_NE(file.read_error().find("fails authentication"), std::string::npos);
+}
+
+TEST_F(EncryptedBackupFileTest, TheMembersAreReadWithoutTheRecords) {
+  const std::string plain = MakePlainText();
+  for (const std::string& content : {plain, Encrypt(plain) + std::string(kBackupDigestBytes, 'x')}) {
+    size_t read_bytes = 0;
+    const auto read = [&](uint64_t offset, size_t count, std::string* buffer, std::string_view* out) {
+      *out = *buffer = content.substr(offset, count);
+      read_bytes += count;
+      return std::string();
+    };
+    BackupFile file;
+    file.UseKeys(*keys_.table());
+    ASSERT_EQ(file.OpenUnverified(content.size(), read, "name"), "");
+    std::string ids;
+    file.Visit("members", [&](std::string_view id, std::string_view) { ids += id; });
+
+    EXPECT_EQ(ids, "7");
+    EXPECT_LT(read_bytes, 8 * kChunkBytes);
+    EXPECT_GT(content.size(), 30 * kChunkBytes);
+  }
 }
 
 }  // namespace

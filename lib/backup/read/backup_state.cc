@@ -142,6 +142,7 @@ continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed, Finger
     last_file().Visit(
         bucket, [&](std::string_view key, std::string_view value) { ChangeState({bucket, key, value}); });
   }
+  if (!last_file().read_error().empty()) return {.error = last_file().read_error()};
   EndStep({});
   return {};
 }
@@ -262,6 +263,7 @@ void BackupState::Visit(std::string_view bucket,
 absl::Status BackupState::ReadRecords(int64_t after, int64_t up_to, const RecordVisitor& visit) const {
   for (const auto& file : files_) {
     if (after < file->summary().end()) file->VisitRecords(std::max(after, file->base_end()), up_to, visit);
+    if (!file->read_error().empty()) return absl::DataLossError(file->read_error());
   }
   if (up_to <= last_file().summary().end()) return absl::OkStatus();
   StepRecordReader reader;

@@ -184,6 +184,22 @@ TEST_F(ChainChoiceTest, SuggestsTheDataFromBeforeEmptyStarts) {
   EXPECT_TRUE(choice_.notes.empty());
 }
 
+TEST_F(ChainChoiceTest, LargeHistoriesAreComparedByTheirSizes) {
+  Add({.time_s = 1, .steps = {{2}}});
+  Add({.history = 2, .time_s = 3, .steps = {{4}, {5}, {6}}, .cluster = 2});
+  Add({.history = 3, .time_s = 7, .steps = {{8}}, .cluster = 3});
+  List();
+  for (size_t i = 0; i < 3; ++i) SetOrigin(i, ForkKind::kBootstrap, "a=url");
+  folder_.histories[1].key_count = 1;
+  folder_.chains[0].segments.segments[0].bytes = 2'000'000'000;
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("history 1 of cluster 1, 2.0 GB to restore") && Says("--history=1, because"));
+
+  folder_.chains[1].segments.segments[0].bytes = 3'000'000'000;
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("No history is suggested, because a history that began empty has outgrown"));
+}
+
 TEST_F(ChainChoiceTest, NewAddressesDoNotMakeAnEmptyStartLikely) {
   Add({.time_s = 1, .steps = {{2}, {3}}});
   Add({.history = 2, .time_s = 5, .steps = {{6}}, .cluster = 2});

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -156,6 +157,27 @@ void SplitHistories(BackupFolder* folder) {
                            [](const BackupHistory& each) { return each.first.time_ms; });
 }
 
+void ReadRecordAndMembers(const BackupFile& file, BackupHistory* history) {
+  HistoryRecord record;
+  file.Visit(EtcdFile::kRulesBucket, [&record](std::string_view key, std::string_view value) {
+    const std::string kind = {0, 0, 0, KW_RULE_HISTORY};
+    if (key == kind + std::string(kHistoryRuleName)) record = DecodeHistory(value);
+  });
+  std::set<std::string> members;
+  file.Visit("members", [&members](std::string_view, std::string_view value) {
+    nlohmann::json member = nlohmann::json::parse(value, nullptr, /*allow_exceptions=*/false);
+    if (!member.is_object() || !member["name"].is_string()) return;
+    const auto name = member["name"].get<std::string>();
+    members.insert(name);
+    for (const nlohmann::json& url : member["peerURLs"]) {
+      if (url.is_string()) members.insert(name + "=" + url.get<std::string>());
+    }
+  });
+  if (!file.read_error().empty()) return;
+  history->record = std::move(record);
+  history->members = std::move(members);
+}
+
 }  // namespace
 
 void BackupFolder::FindHistories() {
@@ -191,23 +213,18 @@ void BackupFolder::ReadOrigin(BackupHistory* history) {
     return chain.history == history->id && chain.is_usable();
   });
   if (newest == chains.rend()) return;
+  const std::string& name = newest->files.front().name;
+  const auto read = [&](uint64_t offset, size_t count, std::string* buffer, std::string_view* out) -> std::string {
+    buffer->clear();
+    PlaceStatus status = count == 0 ? PlaceStatus() : source.place->ReadRange(name, offset, count, buffer);
+    *out = *buffer;
+    if (status.ok()) return buffer->size() == count ? "" : "is truncated";
+    status.error = "cannot read " + name + ": " + status.error;
+    if (absl::IsUnavailable(ToStatus(status))) comparison_status.Update(ToStatus(status));
+    return "is unreadable";
+  };
   BackupFile file;
-  const absl::Status status = ToStatus(OpenFile(newest->files.front().name, &file));
-  if (absl::IsUnavailable(status)) comparison_status.Update(status);
-  if (!status.ok()) return;
-  file.Visit(EtcdFile::kRulesBucket, [history](std::string_view key, std::string_view value) {
-    const std::string kind = {0, 0, 0, KW_RULE_HISTORY};
-    if (key == kind + std::string(kHistoryRuleName)) history->record = DecodeHistory(value);
-  });
-  file.Visit("members", [history](std::string_view, std::string_view value) {
-    nlohmann::json member = nlohmann::json::parse(value, nullptr, /*allow_exceptions=*/false);
-    if (!member.is_object() || !member["name"].is_string()) return;
-    const auto name = member["name"].get<std::string>();
-    history->members.insert(name);
-    for (const nlohmann::json& url : member["peerURLs"]) {
-      if (url.is_string()) history->members.insert(name + "=" + url.get<std::string>());
-    }
-  });
+  if (file.OpenUnverified(GetFileBytes(name), read, GetPath(name)).empty()) ReadRecordAndMembers(file, history);
 }
 
 }  // namespace keyway

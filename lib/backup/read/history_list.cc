@@ -13,6 +13,9 @@
 namespace keyway {
 namespace {
 
+// Only a replay tells the number of keys, so a larger chain is described by its size.
+constexpr uint64_t kCountedChainBytesMax = 4 << 20;
+
 std::vector<const continuous::Branch*> MakeTree(const BackupFolder& folder) {
   std::vector<const continuous::Branch*> tree;
   for (const BackupHistory& each : folder.histories) tree.push_back(&each);
@@ -55,6 +58,8 @@ std::string DescribeHistory(const BackupFolder& folder, const BackupHistory& his
   if (history.cluster != 0) facts.back() += " of cluster " + doctor::HexId(history.cluster);
   if (history.key_count)
     facts.push_back(absl::StrCat(*history.key_count, history.key_count == 1 ? " key" : " keys"));
+  if (history.chain_bytes > kCountedChainBytesMax)
+    facts.push_back(doctor::ByteSize(history.chain_bytes) + " to restore");
   if (std::string origin = DescribeOrigin(folder, history); !origin.empty())
     facts.push_back(std::move(origin));
   facts.push_back("from " + DescribePoint(history.first) + " to " + DescribePoint(history.last));
@@ -71,14 +76,18 @@ std::string DescribeHistory(const BackupFolder& folder, const BackupHistory& his
   return doctor::Joined(facts, ", ");
 }
 
-// Replays the chain that reaches furthest. The count stays unknown if that fails.
-void CountHistoryKeys(BackupFolder* folder, BackupHistory* history) {
+// Measures the chain that reaches furthest, and replays it if it is small. The count of keys stays unknown if that fails.
+void MeasureHistory(BackupFolder* folder, BackupHistory* history) {
   const BackupChain* furthest = nullptr;
   for (const BackupChain& chain : folder->chains) {
     if (chain.history != history->id || !chain.is_usable()) continue;
     if (furthest == nullptr || chain.last.revision >= furthest->last.revision) furthest = &chain;
   }
   if (furthest == nullptr) return;
+  history->chain_bytes = 0;
+  for (const BackupChain::File& file : furthest->files) history->chain_bytes += folder->GetFileBytes(file.name);
+  for (const continuous::SegmentName& segment : furthest->segments.segments) history->chain_bytes += segment.bytes;
+  if (!folder->options.counts_keys || history->chain_bytes > kCountedChainBytesMax) return;
   BackupChain copy = *furthest;  // A fault would shorten the chain.
   BackupState state;
   if (state.Open(folder, &copy, {}).ok()) history->key_count = state.GetKeys().size();
@@ -89,6 +98,8 @@ bool HasOutgrownEarlierData(const BackupFolder& folder, const BackupHistory& his
                             const BackupHistory& newest) {
   return (history.history != newest.history || history.record.size() > 1) &&
          std::ranges::all_of(ListEarlierData(folder, history), [&](const BackupHistory* earlier) {
+           if (std::max(history.chain_bytes, earlier->chain_bytes) > kCountedChainBytesMax)
+             return history.chain_bytes > earlier->chain_bytes;
            return std::tie(history.key_count, history.last.revision) >
                   std::tie(earlier->key_count, earlier->last.revision);
          });
@@ -144,13 +155,13 @@ std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
                            const std::set<std::string>& members) {
   for (BackupHistory* const history : histories) {
     folder->ReadOrigin(history);
-    if (folder->options.counts_keys) CountHistoryKeys(folder, history);
+    MeasureHistory(folder, history);
   }
   const auto [likely, reason] = FindLikelyHistory(*folder, histories, members);
   const std::string text = DescribeHistories(*folder, histories);
   if (likely == nullptr)
     return absl::StrCat(text, "\n  No history is suggested, because ", reason,
-                        ". Compare the keys and the times.");
+                        ". Compare the keys or sizes, and the times.");
   // Only its full backup tells whether a history without a parent began empty.
   if (likely->members.empty() && likely->parent == 0 && likely->history != histories.front()->history) {
     return text +
@@ -163,7 +174,7 @@ std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
         text, "\n  No history is suggested, because history ", doctor::HexId(likely->id),
         " may have begun empty: its backups do not show that it descends from history ",
         doctor::HexId(other->id),
-        ". Compare the keys. If the members restarted on empty disks, choose the history before that.");
+        ". Compare the keys or sizes. If the members restarted on empty disks, choose the history before that.");
   }
   return absl::StrCat(text, "\n  The likely choice is --history=", doctor::HexId(likely->id), ", because ",
                       reason, ".");

@@ -16,7 +16,7 @@ using HistoryList = std::vector<BackupHistory*>;
 // Returns an indented line for each history, with what has been read of it. Each line starts with a line break.
 std::string DescribeHistories(const BackupFolder& folder, const HistoryList& histories);
 
-// Reads the origins and the keys of the histories, and returns their lines and one that suggests the likely history.
+// Reads the origins and the sizes of the histories, and returns their lines and one that suggests the likely history.
 // An empty start beside earlier data and its descendants are never suggested. If no history is likely, or the likely one
 // may have begun empty, the last line says so instead. `members` is RestoreTarget::members.
 std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,

@@ -28,9 +28,10 @@ std::string RestoreRecords::Prepare(const std::string& directory) {
 }
 
 std::string RestoreRecords::Visit(const BackupState::RecordVisitor& visit) {
-  (void)state_->ReadRecords(0, files_end_, [&](const BackupRecord& record) {
+  const absl::Status status = state_->ReadRecords(0, files_end_, [&](const BackupRecord& record) {
     if (IsKept(record)) visit(record);
   });
+  if (!status.ok()) return std::string(status.message());
   BackupRecord record;
   for (uint64_t offset = 0; spool_ && offset < spool_->size();) {
     if (std::string error = spool_->Read(&offset, &record); !error.empty()) return error;

@@ -35,7 +35,7 @@ class RestoreRecords {
   }
 
   const BackupState* const state_;
-  int64_t files_end_ = 0;  // The records up to this revision are in memory, so reading them cannot fail.
+  int64_t files_end_ = 0;  // The records up to this revision are in files that stay mapped.
   int64_t compacted_up_to_ = 0;
   LiveKeys survivors_;  // The keys at `compacted_up_to_`.
   std::optional<RecordSpool> spool_;

@@ -4,6 +4,7 @@
 // and what does not fit is named.
 #pragma once
 
+#include <algorithm>
 #include <bit>
 #include <cstdint>
 #include <cstring>
@@ -21,27 +22,27 @@ namespace keyway::bbolt {
 class Reader {
  public:
   // An item, in the order of the keys; both live as long as the file's bytes. False: no more of them.
+  // If the pages are read on demand, both live only for the call.
   using Visit = std::function<bool(std::string_view key, std::string_view value)>;
   using Choose = std::function<size_t(size_t child_count)>;
+  // Sets `out` to `count` bytes of the file, which may be kept in `buffer`. Returns an error text.
+  using ReadBytes =
+      std::function<std::string(uint64_t offset, size_t count, std::string* buffer, std::string_view* out)>;
 
   // `file`: all its bytes, mapped for instance; what follows the last page is ignored. Outlives this. False: it is no
   // sound file of bbolt, for the reason in `error`.
   [[nodiscard]] bool Open(std::string_view file, std::string* error) {
     file_ = file;
-    buckets_.clear();
-    if (!FindMeta())
-      return Fail(error, "the file is not a bbolt database, or both of its meta pages are damaged");
-    if (page_count_ > file.size() / page_bytes_) {
-      return Fail(error, "the file is truncated: it has " + std::to_string(file.size()) +
-                             " bytes, but needs " + std::to_string(page_count_) + " pages of " +
-                             std::to_string(page_bytes_) + " bytes");
-    }
-    Walk walk{.error = error, .is_root = true, .pages_left = page_count_};
-    walk.visit = [&](std::string_view name, std::string_view value) {
-      buckets_[std::string(name)] = value;
-      return true;
-    };
-    return VisitPage(root_, 0, &walk);
+    read_ = nullptr;
+    return ReadRoot(file, file.size(), error);
+  }
+  // Does the same for a file that is not in memory. A scan then holds one node for each level of the tree.
+  [[nodiscard]] bool Open(uint64_t file_bytes, ReadBytes read, std::string* error) {
+    read_ = std::move(read);
+    std::string buffer;
+    std::string_view head;
+    std::string failure = read_(0, std::min<uint64_t>(file_bytes, kPageBytesMax + kHeadBytes + kMetaBytes), &buffer, &head);
+    return failure.empty() ? ReadRoot(head, file_bytes, error) : Fail(error, std::move(failure));
   }
 
   // As its first pages say.
@@ -81,6 +82,16 @@ class Reader {
     std::string_view after = {};
     bool is_over = false;
     std::string_view last_key = {};
+    // These two are used only if the pages are read on demand.
+    std::vector<std::string> nodes = {};  // By depth.
+    std::string last_key_copy = {};
+  };
+
+  // A bucket's item in the root. It is copied if its page does not stay in memory.
+  struct Bucket {
+    std::string_view in_file;
+    std::string copy;
+    std::string_view bytes() const { return copy.empty() ? in_file : copy; }
   };
 
   static bool Fail(std::string* error, std::string why) {
@@ -105,22 +116,40 @@ class Reader {
     return number;
   }
 
+  // `head` is the start of the file, with both meta pages.
+  bool ReadRoot(std::string_view head, uint64_t file_bytes, std::string* error) {
+    buckets_.clear();
+    if (!FindMeta(head))
+      return Fail(error, "the file is not a bbolt database, or both of its meta pages are damaged");
+    if (page_count_ > file_bytes / page_bytes_) {
+      return Fail(error, "the file is truncated: it has " + std::to_string(file_bytes) +
+                             " bytes, but needs " + std::to_string(page_count_) + " pages of " +
+                             std::to_string(page_bytes_) + " bytes");
+    }
+    Walk walk{.error = error, .is_root = true, .pages_left = page_count_};
+    walk.visit = [&](std::string_view name, std::string_view value) {
+      buckets_[std::string(name)] = read_ ? Bucket{{}, std::string(value)} : Bucket{value, {}};
+      return true;
+    };
+    return VisitPage(root_, 0, &walk);
+  }
+
   // Without the first, the second one is where a page of some size ends.
-  bool FindMeta() {
+  bool FindMeta(std::string_view head) {
     transaction_ = 0;
-    if (TakeMeta(0, 0)) {
-      (void)TakeMeta(page_bytes_, page_bytes_);
+    if (TakeMeta(head, 0, 0)) {
+      (void)TakeMeta(head, page_bytes_, page_bytes_);
       return true;
     }
     for (size_t size = kPageBytesMin; size <= kPageBytesMax; size *= 2) {
-      if (TakeMeta(size, size)) return true;
+      if (TakeMeta(head, size, size)) return true;
     }
     return false;
   }
   // Whether there is a sound one at `at`; it counts if none was newer. `page_bytes`: what it has to say; 0: any.
-  bool TakeMeta(size_t at, size_t page_bytes) {
-    if (file_.size() < at + kHeadBytes + kMetaBytes) return false;
-    const std::string_view meta = file_.substr(at + kHeadBytes, kMetaBytes);
+  bool TakeMeta(std::string_view head, size_t at, size_t page_bytes) {
+    if (head.size() < at + kHeadBytes + kMetaBytes) return false;
+    const std::string_view meta = head.substr(at + kHeadBytes, kMetaBytes);
     if (Number<uint32_t>(meta, 0) != kMagic || Number<uint32_t>(meta, 4) != kVersion) return false;
     if (Fnv1a(meta.substr(0, kMetaBytes - 8)) != Number<uint64_t>(meta, kMetaBytes - 8)) return false;
     const size_t size = Number<uint32_t>(meta, 8);
@@ -139,9 +168,9 @@ class Reader {
     const auto found = buckets_.find(bucket);
     if (found == buckets_.end()) return Fail(walk.error, "there is no bucket \"" + std::string(bucket) + "\"");
     walk.pages_left = page_count_;
-    const uint64_t root = Number<uint64_t>(found->second, 0);
+    const uint64_t root = Number<uint64_t>(found->second.bytes(), 0);
     if (root != 0) return VisitPage(root, 0, &walk);
-    return VisitElements(0, found->second.substr(kBucketBytes), 0, &walk);
+    return VisitElements(0, found->second.bytes().substr(kBucketBytes), 0, &walk);
   }
 
   // Returns whether a branch's element, with which `from_here` begins, has a valid key that is not greater than `key`.
@@ -150,16 +179,30 @@ class Reader {
     return position + key_bytes <= from_here.size() && from_here.substr(position, key_bytes) <= key;
   }
 
+  // The pages must be in the file. They stay valid until the walk reads other pages at the same depth.
+  bool ReadPages(uint64_t page, uint64_t count, int depth, Walk* walk, std::string_view* out) const {
+    if (!read_) {
+      *out = file_.substr(page * page_bytes_, count * page_bytes_);
+      return true;
+    }
+    const auto level = static_cast<size_t>(depth);
+    if (walk->nodes.size() <= level) walk->nodes.resize(level + 1);
+    walk->last_key = walk->last_key_copy.assign(walk->last_key);  // It may point into the node that is replaced.
+    std::string failure = read_(page * page_bytes_, count * page_bytes_, &walk->nodes[level], out);
+    return failure.empty() || Fail(walk->error, std::move(failure));
+  }
+
   bool VisitPage(uint64_t page, int depth, Walk* walk) const {
     if (page < 2 || page >= page_count_) return Fail(*walk, page, "is referenced, but is outside the file");
-    const std::string_view head = file_.substr(page * page_bytes_, kHeadBytes);
-    const uint64_t count = uint64_t{Number<uint32_t>(head, 12)} + 1;
-    if (Number<uint64_t>(head, 0) != page)
+    std::string_view bytes;
+    if (!ReadPages(page, 1, depth, walk, &bytes)) return false;
+    const uint64_t count = uint64_t{Number<uint32_t>(bytes, 12)} + 1;
+    if (Number<uint64_t>(bytes, 0) != page)
       return Fail(*walk, page, "has the wrong page number in its header");
     if (count > page_count_ - page) return Fail(*walk, page, "extends past the end of the file");
     if (count > walk->pages_left || depth > kDepthMax) return Fail(*walk, page, "is in the tree twice");
     walk->pages_left -= count;
-    return VisitElements(page, file_.substr(page * page_bytes_, count * page_bytes_), depth, walk);
+    return (count == 1 || ReadPages(page, count, depth, walk, &bytes)) && VisitElements(page, bytes, depth, walk);
   }
 
   // `page`: for errors; `bytes`: all that belongs to it.
@@ -207,9 +250,10 @@ class Reader {
   }
 
   std::string_view file_;
+  ReadBytes read_;  // It replaces `file_` if it is set.
   size_t page_bytes_ = 0;
   uint64_t root_ = 0, page_count_ = 0, transaction_ = 0;
-  std::map<std::string, std::string_view, std::less<>> buckets_;  // To what is said of each.
+  std::map<std::string, Bucket, std::less<>> buckets_;
 };
 
 }  // namespace keyway::bbolt
