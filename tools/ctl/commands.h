@@ -8,6 +8,7 @@
 #include "cli/command.h"
 #include "cli/context.h"
 #include "etcd/rpc.pb.h"
+#include "keyway/keys.h"
 
 namespace keyway::ctl {
 
@@ -38,13 +39,14 @@ void AddPluginDevCommand(Command* plugin);                           // plugin d
 void AddDistCommands(Command* root);                                 // dist build, dist verify
 void AddStoreCommands(Command* root, const Context* context);        // store ...
 void AddSnapshotCommands(Command* root, const Context* context);     // snapshot save, status, list
-Command* AddExportCommand(Command* root, const Command::Run& save);  // export; `save`: of a member that runs
+// Adds `export`. `save` exports a running member, and `encrypts` receives --encrypt.
+Command* AddExportCommand(Command* root, const Command::Run& save, bool* encrypts);
 // snapshot restore, import. `s3_endpoint` is a flag of `snapshot`.
 void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_endpoint,
                         const Context* context);
 void AddMigrateCommand(Command* root, const Context* context);  // migrate
-// snapshot save, without a word if it succeeds. Returns the exit code.
-int SaveSnapshot(const Context& context, const std::string& file);
+// snapshot save, without a word if it succeeds. Returns the exit code. `maybe_keys` replace the master keys of the process.
+int SaveSnapshot(const Context& context, const std::string& file, const kw_keys* maybe_keys = nullptr);
 void AddCompletionCommand(Command* root);  // completion bash, zsh, fish
 
 // defrag --data-dir, --config. One of the arguments may be empty.

@@ -115,7 +115,7 @@ def test_scheduled_backups_to_a_bucket_are_encrypted_unless_clear_ones_are_reque
 
 
 @pytest.mark.slow
-def test_saving_encrypts_on_request_and_an_export_is_plain(node, tmp_path):
+def test_saving_encrypts_on_request_and_an_export_is_plain_by_default(node, tmp_path):
     node.start()
     write_secrets(node.client)
     key = f"--encryption-key-file={node.cluster.master_key_file}"

@@ -12,7 +12,9 @@
 #include "commands.h"
 #include "etcd/auth.pb.h"
 #include "keyway/base64.hpp"
+#include "keyway/cipher.hpp"
 #include "keyway/crc32c.h"
+#include "keyway/key_source.hpp"
 #include "keyway/migration.h"
 #include "output/quoting.h"
 
@@ -87,13 +89,19 @@ absl::StatusOr<Accounts> ReadAccounts(Cluster* cluster) {
   TemporaryFile snapshot;
   // Run() would not repeat an attempt that fails with FAILED_PRECONDITION.
   if (const std::string error = snapshot.Make(""); !error.empty()) return absl::ResourceExhaustedError(error);
+  // The snapshot has all data of the cluster, so it is encrypted with a key that exists only here.
+  const cipher::Key key = cipher::MakeRandomKey();
+  KeySource keys;
+  if (const std::string error = keys.Parse(cipher::ToHex(View({key.data(), key.size()}))); !error.empty())
+    return absl::InternalError(error);
   // The download lowers the priority of its thread permanently.
-  if (std::async(std::launch::async, SaveSnapshot, cluster->client().context(), snapshot.path()).get() !=
+  if (std::async(std::launch::async, SaveSnapshot, cluster->client().context(), snapshot.path(), keys.table()).get() !=
       kOk) {
     return absl::UnavailableError("cannot take the snapshot of " + cluster->name() +
                                   " that holds the passwords");
   }
   BackupFile file;
+  file.UseKeys(*keys.table());
   if (const std::string error = file.Open(snapshot.path(), BackupFile::Checksum::kNeeded); !error.empty()) {
     return absl::ResourceExhaustedError(error);
   }
@@ -121,6 +129,7 @@ absl::StatusOr<Accounts> ReadAccounts(Cluster* cluster) {
     if (name == "root") role.clear_keypermission();
     AddRole(std::string(name), role.keypermission(), &accounts);
   });
+  if (!file.read_error().empty()) return absl::UnavailableError(file.read_error());
   return accounts;
 }
 

@@ -12,10 +12,12 @@
 #include "commands.h"
 #include "keyway/etcd_file.hpp"
 #include "offline/keywayd.h"
+#include "offline/master_keys.h"
 #include "offline/member_files.h"
 #include "output/output.h"
 #include "output/progress.h"
 #include "offline/recovery_report.h"
+#include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl {
 namespace {
@@ -200,12 +202,18 @@ std::string WriteFile(Keywayd* keywayd, uint64_t revision_count, BackupOutput* o
   return error.empty() ? output->Keep() : error;
 }
 
-int RunExport(const std::string& path, const ExportFlags& flags) {
+int RunExport(const std::string& path, const ExportFlags& flags, bool encrypts) {
   if (path == "-" || ParseS3Url(path))
     return Fail(
         kBadArguments,
         "exporting a stopped member needs a local file, because its data is first copied next to that file");
   BackupOutput output(path);
+  if (encrypts) {
+    UseKeysOfConfig(flags.config_file);
+    const kw_keys* keys = nullptr;
+    if (const std::string error = GetExportKeys(&keys); !error.empty()) return Fail(kInvalidInput, error);
+    output.Encrypt(*keys, "");
+  }
   MemberCopy copy(path + ".data");
   std::string error = output.CheckPlace();
   if (error.empty()) error = copy.Make(flags.data_directory, flags.config_file);
@@ -239,25 +247,29 @@ int RunExport(const std::string& path, const ExportFlags& flags) {
   std::fflush(stdout);
   std::fprintf(stderr, "Note: a stopped member may be behind. Other members may have writes after revision %s.\n",
                Joined(said["revision"]).c_str());
+  if (!encrypts && copy.IsEncrypted()) WarnOfClearText(path, kClearExportRemedy);
   return kOk;
 }
 
 }  // namespace
 
-Command* AddExportCommand(Command* root, const Command::Run& save) {
+Command* AddExportCommand(Command* root, const Command::Run& save, bool* encrypts) {
   auto flags = std::make_shared<ExportFlags>();
   return root
       ->Add("export <file>", "Save a backup that etcd can restore, from a running or a stopped member",
             [=](const Arguments& arguments) {
               if (flags->data_directory.empty() && flags->config_file.empty()) return save(arguments);
               if (arguments.size() != 1) return Fail(kBadArguments, "specify exactly one output file");
-              return RunExport(arguments[0], *flags);
+              return RunExport(arguments[0], *flags, *encrypts);
             })
       ->Add("data-dir", &flags->data_directory,
             "The data directory of a stopped member. It is read and not changed.")
       ->Add("config", &flags->config_file,
             "The configuration file of a stopped member. It is required if [storage] or [log] sets dir or a "
             "custom plugin. --data-dir then replaces [node] data_dir.")
+      ->Add("encrypt", encrypts,
+            "Encrypt the file with the first master key of --encryption-key-file or --config. etcd can then restore "
+            "it only after `snapshot decrypt`.")
       ->Add("accept-data-loss", &flags->accepts_loss,
             "Export even if some or all of the stopped member's data is unreadable.");
 }

@@ -236,6 +236,8 @@ std::string MemberCopy::Make(const std::string& data_directory, const std::strin
   return error.empty() ? CopyDirectory(log_, fs::path(place_) / "log", on_copied) : error;
 }
 
+bool MemberCopy::IsEncrypted() const { return IsEncryptedDirectory(store_) || IsEncryptedDirectory(log_); }
+
 std::string MemberCopy::ReadConfig(const std::string& data_directory, const std::string& config_file) {
   if (config_file.empty()) {
     store_ = data_directory + "/storage";

@@ -29,6 +29,8 @@ class MemberCopy {
   // The member's configuration. It opens the copy only together with --data-dir place().
   const std::string& config() const { return config_; }
   const std::string& place() const { return place_; }
+  // Returns whether the member's store or log is encrypted. Call Make() first.
+  bool IsEncrypted() const;
 
  private:
   std::string ReadConfig(const std::string& data_directory, const std::string& config_file);

@@ -34,6 +34,7 @@
 #include "keyway/etcd_file.hpp"
 #include "keyway/etcd_wal.hpp"
 #include "keyway/features.h"
+#include "keyway/key_source.hpp"
 #include "keyway/migration.h"
 #include "keyway/replace_file.hpp"
 #include "offline/backup_destination.h"
@@ -47,6 +48,7 @@
 #include "offline/early_restore_mark.h"
 #include "offline/restore_place.h"
 #include "offline/restore_report.h"
+#include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl {
 namespace {
@@ -486,12 +488,20 @@ std::string ExtendBump(int64_t highest, FoundBackup* found, int64_t* bump) {
 std::string CheckRecordSizes(const BackupState& state) {
   const int64_t files_end = std::min(state.revision(), state.last_file().summary().end());
   absl::Status status;
-  (void)state.ReadRecords(0, files_end, [&status](const BackupRecord& record) {
+  const absl::Status read = state.ReadRecords(0, files_end, [&status](const BackupRecord& record) {
     status.Update(CheckImportedSize("key", record.key, record.value.size()));
   });
+  if (!read.ok()) return MessageOf(read);
   if (status.ok() || state.cluster_version() == kClusterVersionOldest) return MessageOf(status);
   std::fprintf(stderr, "Warning: the backup restores, but %s.\n", MessageOf(status).c_str());
   return "";
+}
+
+// Without --config, the keys that open the backup also encrypt the new directory.
+void WarnOfClearRestore(const RestoreFlags& flags, const std::string& store, const BackupState& state) {
+  if (flags.config_file.empty() || state.last_file().master_key_id().empty() || IsEncryptedDirectory(store)) return;
+  WarnOfClearText("the restored data in " + store,
+                  "To encrypt it, turn on [encryption] in " + flags.config_file + ", and restore again.");
 }
 
 // Checks the member's settings without touching its directory, which may still be in use.
@@ -618,10 +628,13 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   progress.Hide();  // Reading the manual backups may have shown it again.
   found.PrintNotes();
   if (flags.is_dry_run) return RunDryRestore(context, flags, &found);
+  // The restore may give up the privileges that reading the configuration needs. It also reports a failure of this call.
+  (void)StorePath(flags, &store);
   Keywayd::Said said;
   error = Restore(found.state.get(), flags, on_progress, &mark, &said);
   if (!error.empty()) return fail(kError);
   progress.Hide();
+  WarnOfClearRestore(flags, store, *found.state);
   if (flags.is_quiet) return kOk;
   if (flags.config_file.empty()) WriteMemberStamp(flags.data_directory);
   ReportRestore(context, flags, found, std::move(said));

@@ -30,7 +30,8 @@ struct SaveFlags {
   int64_t upload_mbit_per_s = 0;
   bool has_timeout = false;  // Somebody said how long it may take.
   bool is_quiet = false;
-  bool is_plain = false;  // The file is for etcd, so it is never encrypted.
+  bool is_export = false, encrypts_export = false;  // An export is for etcd, so a master key alone does not encrypt it.
+  const kw_keys* maybe_keys = nullptr;              // They replace the master keys of the process.
   bool allows_clear_text =
       false;  // Without a master key, the file may be plain even if the member is encrypted.
 };
@@ -302,18 +303,22 @@ int RunSave(const Context& context, const SaveFlags& flags) {
     if (!error.empty()) return Fail(kError, error);
   }
   const BackupFile* const maybe_base = flags.base.empty() ? nullptr : &base;
-  const kw_keys* keys = nullptr;
-  std::string error = flags.is_plain ? "" : GetMasterKeys(&keys);
+  const kw_keys* keys = flags.maybe_keys;
+  std::string error;
+  if (keys == nullptr && !flags.is_export) error = GetMasterKeys(&keys);
+  if (flags.encrypts_export) error = GetExportKeys(&keys);
   if (!error.empty()) return Fail(kInvalidInput, error);
   if (keys != nullptr) output.Encrypt(*keys, base.id());
   Download download(&output, maybe_base, flags.has_timeout);
-  const bool needs_consent = keys == nullptr && !flags.is_plain && !flags.allows_clear_text;
+  const bool needs_consent = keys == nullptr && !flags.is_export && !flags.allows_clear_text;
   SaveSource source;
   error = Save(context, needs_consent, &output, &download, &source);
   if (error.empty() && maybe_base != nullptr) error = CheckPart(output.part(), base);
   if (error.empty()) error = output.Keep();
   if (!error.empty()) return Fail(kError, error);
   if (!source.doubt.empty()) WarnOfStaleSource(context, source);
+  if (keys == nullptr && !needs_consent && !flags.is_quiet && IsEncryptedMember(context, source.endpoint))
+    WarnOfClearText(flags.file, flags.is_export ? kClearExportRemedy : "");
   if (output.is_stdout() || flags.is_quiet) return kOk;
   PrintLine("Snapshot saved at " + flags.file);
   if (RunsAsEtcdTool() && !download.server_version().empty()) {
@@ -329,6 +334,7 @@ int RunStatus(const Context& context, const std::string& name, const std::string
   if (!error.empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, error);
   const BackupSummary& of = file.summary();
   const BackupTotals totals = file.ComputeTotals();
+  if (!file.read_error().empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, file.read_error());
   char hash[16];
   std::snprintf(hash, sizeof hash, "%x", totals.hash);
   if (context.flags.is_json()) {
@@ -376,10 +382,12 @@ int RunHashKv(const Context& context, const std::string& name, int64_t revision,
   if (revision == 0) revision = last;
   if (revision > last) return Fail(kError, "mvcc: required revision is a future revision");
   if (revision < compacted) return Fail(kError, "mvcc: required revision has been compacted");
-  const std::string hash = std::to_string(file.HashKv(revision)), at = std::to_string(revision);
+  const uint32_t number = file.HashKv(revision);
+  if (!file.read_error().empty()) return Fail(kInvalidInput, file.read_error());
+  const std::string hash = std::to_string(number), at = std::to_string(revision);
   if (context.flags.write_out == "protobuf") return FailForm(context.flags);
   if (context.flags.is_json()) {
-    PrintJson({{"hash", file.HashKv(revision)}, {"hashRevision", revision}, {"compactRevision", compacted}});
+    PrintJson({{"hash", number}, {"hashRevision", revision}, {"compactRevision", compacted}});
   } else if (context.flags.write_out == "fields") {
     PrintLine("\"Hash\" : " + hash + "\n\"Hash revision\" : " + at +
               "\n\"Compact revision\" : " + std::to_string(compacted));
@@ -393,8 +401,9 @@ int RunHashKv(const Context& context, const std::string& name, int64_t revision,
 
 }  // namespace
 
-int SaveSnapshot(const Context& context, const std::string& file) {
+int SaveSnapshot(const Context& context, const std::string& file, const kw_keys* maybe_keys) {
   SaveFlags flags;
+  flags.maybe_keys = maybe_keys;
   flags.file = file;
   flags.is_quiet = flags.allows_clear_text = true;
   return RunSave(context, flags);
@@ -427,12 +436,13 @@ void AddSnapshotCommands(Command* root, const Context* context) {
           ->Add("allow-clear-text", &flags->allows_clear_text,
                 "Save a plain file without --encryption-key-file, even if the member encrypts its data at "
                 "rest.");
-  Command* const to_export = AddExportCommand(root, [=](const Arguments& arguments) {
-    flags->is_plain = true;
+  const auto save_export = [=](const Arguments& arguments) {
+    flags->is_export = true;
     return save(arguments);
-  });
+  };
+  Command* const to_export = AddExportCommand(root, save_export, &flags->encrypts_export);
   AddKeyFileFlag(to_export,
-                 "Master keys that open an encrypted --data-dir. The exported file is always in clear text.");
+                 "Master keys that open an encrypted --data-dir. With --encrypt, the first one encrypts the file.");
   AddS3Flag(to_export, &flags->endpoint);
   for (Command* const command : {to_save, to_export}) {
     command->Add("s3-upload-mbit-per-s", &flags->upload_mbit_per_s,

@@ -7,10 +7,12 @@
 #include <string_view>
 
 #include "backup/read/backup_file.h"
+#include "backup/read/process_keys.h"
 #include "backup/read/remote_backup.h"
 #include "client/http_get.h"
 #include "output/json.h"
 #include "output/output.h"
+#include "output/progress.h"
 #include "snapshot/backup_output.h"
 
 namespace keyway::ctl {
@@ -18,23 +20,30 @@ namespace {
 
 int RunDecrypt(const std::string& from, const std::string& to, const std::string& endpoint) {
   BackupOutput output(to, endpoint);
+  Progress progress;
   BackupFile file;
+  file.ReportTo(progress.MakeCallback());
   std::string error = OpenBackup(from, BackupFile::Checksum::kNeeded, endpoint, "", &file);
   if (error.empty() && file.master_key_id().empty()) error = from + " is not encrypted";
   if (error.empty() && file.is_increment()) {
     error =
         from + " is an incremental backup. Restore it with its full backup, and run `keywayctl export` there";
   }
+  progress.Hide();
   if (!error.empty()) return Fail(kInvalidInput, error);
   error = output.CheckPlace();
   if (error.empty()) error = output.Open();
-  if (error.empty()) error = output.Write(file.plain_bytes());
+  if (error.empty()) error = file.CopyPlainText([&output](std::string_view part) { return output.Write(part); });
   if (error.empty()) error = output.Flush();
+  progress.Hide();
   if (error.empty()) error = output.Keep();
   if (!error.empty()) return Fail(kError, error);
+  if (output.is_stdout()) WarnOfClearText(to, "");
   if (!output.is_stdout()) PrintLine("Decrypted to " + to + ", which holds all data in clear text.");
   return kOk;
 }
+
+}  // namespace
 
 bool IsEncryptedMember(const Context& context, const std::string& endpoint) {
   Context bounded = context;
@@ -48,7 +57,17 @@ bool IsEncryptedMember(const Context& context, const std::string& endpoint) {
   });
 }
 
-}  // namespace
+void WarnOfClearText(const std::string& file, const std::string& remedy) {
+  std::fflush(stdout);
+  std::fprintf(stderr, "Warning: %s is in clear text, although its source is encrypted.%s%s\n",
+               file == "-" ? "the output" : EscapeControls(file).c_str(), remedy.empty() ? "" : " ", remedy.c_str());
+}
+
+std::string GetExportKeys(const kw_keys** out) {
+  if (std::string error = GetMasterKeys(out); !error.empty() || *out != nullptr) return error;
+  return "--encrypt needs a master key. Nothing was saved. Add --encryption-key-file FILE, or name a stopped "
+         "member's configuration that has [encryption] with --config";
+}
 
 void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint) {
   snapshot->Add("decrypt <backup> <file>",
