@@ -124,3 +124,15 @@ def read_sites(node: Any) -> dict[str, Any]:
 def list_voters(node: Any) -> set[str]:
     members = node.client.Cluster.MemberList(rpc.MemberListRequest(linearizable=True)).members
     return {member.name for member in members if not member.isLearner}
+
+
+def wait_until_replicated(nodes: Any, revision: int) -> None:
+    for node in nodes:
+        wait_until(
+            f"{node.name} has {revision}", lambda n=node: n.client.status().header.revision >= revision
+        )
+
+
+def wait_until_fenced(nodes: Any) -> None:
+    for node in nodes:
+        wait_until(f"{node.name} is fenced", lambda n=node: n.metric("keyway_site_fenced") == 1, 60)

@@ -14,7 +14,7 @@ from harness.client import grpc, rpc
 from harness.cluster import wait_settled, wait_until
 from harness.ctl import make_ctl_command, run_ctl
 from harness.doctor import wait_for_doctor
-from harness.sites import TwoSites, list_voters, read_sites
+from harness.sites import TwoSites, list_voters, read_sites, wait_until_fenced, wait_until_replicated
 
 pytestmark = pytest.mark.elections
 
@@ -31,18 +31,6 @@ def read_saved(path):
 
 def read_roles(node):
     return {name: (site["primary"], site["fenced"]) for name, site in read_sites(node).items()}
-
-
-def wait_until_replicated(nodes, revision):
-    for node in nodes:
-        wait_until(
-            f"{node.name} has {revision}", lambda n=node: n.client.status().header.revision >= revision
-        )
-
-
-def wait_until_fenced(nodes):
-    for node in nodes:
-        wait_until(f"{node.name} is fenced", lambda n=node: n.metric("keyway_site_fenced") == 1, 60)
 
 
 def assert_refuses_clients(node):
