@@ -69,7 +69,8 @@ std::string BackupEncryptor::Finish() {
 }
 
 std::string BackupDecryptor::Open(uint64_t file_bytes, ReadBytes read_file, const kw_keys& master_keys) {
-  if (file_bytes < kEncryptedBackupHeaderBytes + kEncryptedPageBytes + kBackupDigestBytes) return "is truncated";
+  if (file_bytes < kEncryptedBackupHeaderBytes + kEncryptedPageBytes + kBackupDigestBytes)
+    return "is truncated";
   read_file_ = std::move(read_file);
   std::string_view header;
   std::string error = read_file_(0, kEncryptedBackupHeaderBytes, &sealed_, &header);
@@ -148,7 +149,8 @@ std::string BackupDecryptor::Read(uint64_t offset, size_t count, std::string* bu
   return "";
 }
 
-std::string BackupDecryptor::AuthenticateUnreadChunks(const std::function<void(uint64_t bytes)>& on_progress) {
+std::string BackupDecryptor::AuthenticateUnreadChunks(
+    const std::function<void(uint64_t bytes)>& on_progress) {
   std::string plain(kPlainChunkBytes, '\0');
   auto count = static_cast<uint64_t>(std::count(is_authenticated_.begin(), is_authenticated_.end(), true));
   for (uint64_t number = 0; number < is_authenticated_.size(); ++number) {

@@ -76,7 +76,8 @@ TEST_F(EncryptedBackup, RejectsChangedMovedAndMissingChunks) {
 TEST_F(EncryptedBackup, ReadsAnyRangeFromItsOwnChunks) {
   constexpr size_t kChunk = 65504;
   std::string plain;
-  for (int number = 0; plain.size() < 260 * kChunk; ++number) plain += std::to_string(number) + std::string(99, ' ');
+  for (int number = 0; plain.size() < 260 * kChunk; ++number)
+    plain += std::to_string(number) + std::string(99, ' ');
   const std::string file = Encrypt(plain);
   BackupDecryptor decryptor;
   ASSERT_EQ(Open(file, &decryptor), "");

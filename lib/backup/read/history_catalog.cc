@@ -214,7 +214,8 @@ void BackupFolder::ReadOrigin(BackupHistory* history) {
   });
   if (newest == chains.rend()) return;
   const std::string& name = newest->files.front().name;
-  const auto read = [&](uint64_t offset, size_t count, std::string* buffer, std::string_view* out) -> std::string {
+  const auto read = [&](uint64_t offset, size_t count, std::string* buffer,
+                        std::string_view* out) -> std::string {
     buffer->clear();
     PlaceStatus status = count == 0 ? PlaceStatus() : source.place->ReadRange(name, offset, count, buffer);
     *out = *buffer;
@@ -224,7 +225,8 @@ void BackupFolder::ReadOrigin(BackupHistory* history) {
     return "is unreadable";
   };
   BackupFile file;
-  if (file.OpenUnverified(GetFileBytes(name), read, GetPath(name)).empty()) ReadRecordAndMembers(file, history);
+  if (file.OpenUnverified(GetFileBytes(name), read, GetPath(name)).empty())
+    ReadRecordAndMembers(file, history);
 }
 
 }  // namespace keyway

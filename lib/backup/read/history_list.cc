@@ -85,8 +85,10 @@ void MeasureHistory(BackupFolder* folder, BackupHistory* history) {
   }
   if (furthest == nullptr) return;
   history->chain_bytes = 0;
-  for (const BackupChain::File& file : furthest->files) history->chain_bytes += folder->GetFileBytes(file.name);
-  for (const continuous::SegmentName& segment : furthest->segments.segments) history->chain_bytes += segment.bytes;
+  for (const BackupChain::File& file : furthest->files)
+    history->chain_bytes += folder->GetFileBytes(file.name);
+  for (const continuous::SegmentName& segment : furthest->segments.segments)
+    history->chain_bytes += segment.bytes;
   if (!folder->options.counts_keys || history->chain_bytes > kCountedChainBytesMax) return;
   BackupChain copy = *furthest;  // A fault would shorten the chain.
   BackupState state;
@@ -170,11 +172,11 @@ std::string OfferHistories(BackupFolder* folder, const HistoryList& histories,
   }
   for (const BackupHistory* const other : histories) {
     if (!MayHaveBegunEmptyAfter(*folder, *likely, *other)) continue;
-    return absl::StrCat(
-        text, "\n  No history is suggested, because history ", doctor::HexId(likely->id),
-        " may have begun empty: its backups do not show that it descends from history ",
-        doctor::HexId(other->id),
-        ". Compare the keys or sizes. If the members restarted on empty disks, choose the history before that.");
+    return absl::StrCat(text, "\n  No history is suggested, because history ", doctor::HexId(likely->id),
+                        " may have begun empty: its backups do not show that it descends from history ",
+                        doctor::HexId(other->id),
+                        ". Compare the keys or sizes. If the members restarted on empty disks, choose the "
+                        "history before that.");
   }
   return absl::StrCat(text, "\n  The likely choice is --history=", doctor::HexId(likely->id), ", because ",
                       reason, ".");

@@ -95,8 +95,8 @@ absl::StatusOr<Accounts> ReadAccounts(Cluster* cluster) {
   if (const std::string error = keys.Parse(cipher::ToHex(View({key.data(), key.size()}))); !error.empty())
     return absl::InternalError(error);
   // The download lowers the priority of its thread permanently.
-  if (std::async(std::launch::async, SaveSnapshot, cluster->client().context(), snapshot.path(), keys.table()).get() !=
-      kOk) {
+  if (std::async(std::launch::async, SaveSnapshot, cluster->client().context(), snapshot.path(), keys.table())
+          .get() != kOk) {
     return absl::UnavailableError("cannot take the snapshot of " + cluster->name() +
                                   " that holds the passwords");
   }

@@ -221,7 +221,9 @@ class SiteRejoin {
     }
     Say("Saved " + std::to_string(saved_count_) + " unreplicated " +
         (saved_count_ == 1 ? "change" : "changes") + " to " + path_ + ".");
-    const auto is_encrypted = [this](const auto& each) { return IsEncryptedMember(context_, each.second->endpoint); };
+    const auto is_encrypted = [this](const auto& each) {
+      return IsEncryptedMember(context_, each.second->endpoint);
+    };
     if (saved_count_ != 0 && std::ranges::any_of(sources, is_encrypted))
       WarnOfClearText(path_, "Delete it when you have repeated the writes that you need.");
     return kOk;

@@ -33,7 +33,8 @@ int RunDecrypt(const std::string& from, const std::string& to, const std::string
   if (!error.empty()) return Fail(kInvalidInput, error);
   error = output.CheckPlace();
   if (error.empty()) error = output.Open();
-  if (error.empty()) error = file.CopyPlainText([&output](std::string_view part) { return output.Write(part); });
+  if (error.empty())
+    error = file.CopyPlainText([&output](std::string_view part) { return output.Write(part); });
   if (error.empty()) error = output.Flush();
   progress.Hide();
   if (error.empty()) error = output.Keep();
@@ -60,7 +61,8 @@ bool IsEncryptedMember(const Context& context, const std::string& endpoint) {
 void WarnOfClearText(const std::string& file, const std::string& remedy) {
   std::fflush(stdout);
   std::fprintf(stderr, "Warning: %s is in clear text, although its source is encrypted.%s%s\n",
-               file == "-" ? "the output" : EscapeControls(file).c_str(), remedy.empty() ? "" : " ", remedy.c_str());
+               file == "-" ? "the output" : EscapeControls(file).c_str(), remedy.empty() ? "" : " ",
+               remedy.c_str());
 }
 
 std::string GetExportKeys(const kw_keys** out) {

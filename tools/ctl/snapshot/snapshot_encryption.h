@@ -19,7 +19,8 @@ bool IsEncryptedMember(const Context& context, const std::string& endpoint);
 
 // Says on standard error that `file`, which may be "-", has encrypted data in clear text. `remedy` is a sentence.
 void WarnOfClearText(const std::string& file, const std::string& remedy);
-inline constexpr const char* kClearExportRemedy = "Unless it is meant for etcd, delete it, and export with --encrypt.";
+inline constexpr const char* kClearExportRemedy =
+    "Unless it is meant for etcd, delete it, and export with --encrypt.";
 
 // Finds the master keys for `export --encrypt`. Returns an error text if there are none.
 std::string GetExportKeys(const kw_keys** out);
