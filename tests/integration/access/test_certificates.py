@@ -12,7 +12,7 @@ import pytest
 from harness import paths, pki
 from harness.client import Client, grpc, rpc
 from harness.cluster import wait_settled, wait_until
-from harness.ctl import run_keywayctl
+from harness.doctor import wait_for_doctor
 from harness.handmade import alone, configure, issue
 
 LOOPBACK = "subjectAltName=IP:127.0.0.1"
@@ -433,20 +433,17 @@ def test_doctor_reports_half_a_move_to_peer_tls_and_the_other_half_completes_it(
         assert node.stop() == 0
         configure(node, members, auth=options).start()
 
-    def is_reported():
-        endpoints = ",".join(node.client_url for node in cluster)
-        return "peer_unencrypted" in run_keywayctl("doctor", "--endpoints", endpoints, "-w", "json", code=None).stdout
-
     for node in cluster:
         (update if first == "update" else restart)(node)
         cluster.leader()
-    wait_until("doctor reports the clear text", is_reported)
+    wait_for_doctor(list(cluster), "clear text")
     if first == "restart":
         for node in cluster:
             update(node)
             for each in cluster:
                 each.client.put(each.name.encode(), node.name.encode())
-        wait_until("doctor is content", lambda: not is_reported())
+        for node in cluster:
+            wait_until("no clear text is allowed", lambda node=node: node.metric("keyway_peer_tls_exemptions") == 0)
 
 
 @pytest.mark.slow

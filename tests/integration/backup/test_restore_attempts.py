@@ -77,7 +77,7 @@ def test_a_refused_restore_does_not_block_the_next(make_cluster, backup):
 
 def test_a_restore_that_is_killed_during_its_download_keeps_the_member_from_starting_empty(make_cluster, backup):
     node = make_cluster(1, start=False, tls="0").one
-    restore(node, backup.with_name("missing.db"), code=4)
+    restore(node, backup.with_name("missing.db"), code=3)
     assert not node.data_dir.exists()
     keys = {**os.environ, "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
     with socket.create_server(("127.0.0.1", 0)) as bucket:

@@ -66,6 +66,7 @@ def test_status_fails_if_a_site_has_started_empty_while_the_standby_was_down(lab
         west.stop()
         lose_disk(east)
         east.start()
+        wait_until("east has its site", lambda: run_ctl([east], "site", "status", code=None).stdout)
         west.launch()
         wait_until("west responds", lambda: west.client.status().header.cluster_id)
 

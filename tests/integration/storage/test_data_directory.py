@@ -124,7 +124,7 @@ def test_a_first_start_that_cannot_listen_leaves_nothing_behind(make_cluster, po
 def test_a_member_whose_disk_is_not_mounted_does_not_start_empty(make_cluster):
     node = make_cluster(1, start=False).one
     mount, disk = node.directory / "mount", node.directory / "disk"
-    mount.mkdir()
+    mount.mkdir(parents=True)
     node.data_dir.mkdir(mode=0o700, parents=True)
     node.storage_options = [f'dir = "{mount}/storage"']
     node.cluster.options["log_options"] = [*SMALL_LOG, f'dir = "{mount}/log"']
