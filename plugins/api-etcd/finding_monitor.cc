@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <cmath>
-#include <csignal>
 #include <exception>
 #include <numeric>
 #include <string_view>
@@ -62,11 +61,7 @@ FindingMonitor::FindingMonitor(const Server* server, std::chrono::milliseconds i
   // Other series appear with their first finding. This one makes the metric exist on a healthy member.
   const doctor::FindingKind& kind = doctor::GetKind(doctor::Cause::kNoQuorum);
   MakeFindingGauge(server->host, kind.name, kind.severity, "cluster");
-  sigset_t all, before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);  // The daemon handles the signals.
   thread_ = std::thread([this] { RunLoop(); });
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
 }
 
 FindingMonitor::~FindingMonitor() {

@@ -17,7 +17,7 @@
 
 namespace keyway::backup {
 
-// Starts a thread that receives no signals.
+// Starts a thread that blocks SIGPIPE.
 std::thread StartThread(std::function<void()> work);
 
 // Each returns an error text. `stop` is a descriptor that becomes readable when the caller must not wait any longer.

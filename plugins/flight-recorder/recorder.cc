@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <chrono>
-#include <csignal>
 #include <ctime>
 #include <system_error>
 #include <utility>
@@ -26,18 +25,12 @@ constexpr std::chrono::seconds kWriteRetryInterval{10};
 // The host logs this once the member has applied the log that it had at its start.
 constexpr std::string_view kReadyEvent = "ready to serve client requests";
 
-// Signals belong to the host's threads.
 template <typename Run>
-std::thread StartQuietThread(const char* name, Run run) {
-  sigset_t all, before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
-  std::thread thread([name, run] {
+std::thread StartNamedThread(const char* name, Run run) {
+  return std::thread([name, run] {
     pthread_setname_np(pthread_self(), name);
     run();
   });
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
-  return thread;
 }
 
 keywayrecord::Entry MakeEventEntry(int64_t time_ms, keywayrecord::Event event) {
@@ -126,8 +119,8 @@ void Recorder::Open(const std::string& data_dir) {
     ExportRestarts(host_, timeline_, started_ms_);
     RecordInbox();
   }
-  if (file_.has_value()) writer_ = StartQuietThread("kw-record-file", [this] { WriteUntilStopped(); });
-  sampler_ = StartQuietThread("kw-recorder", [this] { SampleUntilStopped(); });
+  if (file_.has_value()) writer_ = StartNamedThread("kw-record-file", [this] { WriteUntilStopped(); });
+  sampler_ = StartNamedThread("kw-recorder", [this] { SampleUntilStopped(); });
 }
 
 void Recorder::NoteEvent(uint32_t level, std::string_view name, std::span<const kw_field> fields) {

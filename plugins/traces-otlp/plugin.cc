@@ -113,11 +113,12 @@ int32_t TracesPlugin::Start(kw_error* error) {
   for (const std::string& reason : settings_.ignored) {
     log_.Warn("traces_setting_ignored", {{"reason", std::string_view(reason)}});
   }
-  // Signals are the daemon's; a collector that hangs up must not raise SIGPIPE here either.
-  sigset_t all;
+  // A collector that hangs up must not raise SIGPIPE.
+  sigset_t broken_pipe;
   sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
+  sigemptyset(&broken_pipe);
+  sigaddset(&broken_pipe, SIGPIPE);
+  pthread_sigmask(SIG_BLOCK, &broken_pipe, &before);
   thread_ = std::thread([this] {
     Run();
     std::lock_guard lock(mutex_);

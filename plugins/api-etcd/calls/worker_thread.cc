@@ -3,8 +3,6 @@
 
 #include <pthread.h>
 
-#include <csignal>
-
 #include "sockets/io_thread.h"
 
 namespace keyway::api_etcd {
@@ -15,12 +13,7 @@ void WorkerThread::Add(WorkerJob* job) {
   queue_.push_back(job);
   changed_.notify_one();
   if (thread_.joinable()) return;
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);  // The daemon handles all signals.
   thread_ = std::thread([this] { Run(); });
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
 }
 
 void WorkerThread::Stop() {

@@ -9,7 +9,6 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <csignal>
 #include <cstring>
 #include <ctime>
 #include <utility>
@@ -109,13 +108,7 @@ int32_t IoThread::Start(kw_error* error) {
   now_ns_ = server_->clock.MonoNs();
   timers_.Start(now_ns_);
   for (Listener* listener : listeners_) poller_.Add(listener->fd(), EPOLLIN, listener);
-  // Signals are the daemon's; a broken connection must not raise SIGPIPE here either.
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
   thread_ = std::thread([this] { Run(); });
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
   return KW_OK;
 }
 
