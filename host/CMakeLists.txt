@@ -15,10 +15,13 @@ function(keyway_host_library NAME)
   endif()
 endfunction()
 
+keyway_host_library(keyway_tracing FOLDER plugins SOURCES traced_callbacks.cc traced_plugin.cc
+  LIBS keyway_loader keyway_supervision)
 keyway_host_library(keyway_plugin_host LIGHT FOLDER plugins
   SOURCES authenticator_chain.cc authenticator_runner.cc caller_groups.cc dist_lock.cc first_layout.cc host_services.cc
           identity_mapping.cc login_session.cc option_faults.cc plugin_set.cc plugin_stack.cc refusal_log.cc
-  LIBS keyway_config keyway_loader keyway_sdk)
+          fault_record.cc
+  LIBS keyway_config keyway_loader keyway_sdk keyway_tracing)
 target_compile_definitions(keyway_plugin_host PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
 target_link_libraries(keyway_plugin_host PRIVATE keyway_layout)
 keyway_host_library(keyway_system LIGHT FOLDER system
@@ -27,7 +30,7 @@ keyway_host_library(keyway_system LIGHT FOLDER system
 # keywayctl links this library, so it must not depend on the rest of the kernel.
 keyway_host_library(keyway_common COLD FOLDER common
   SOURCES base_config.cc config_file.cc directory_swap.cc installation.cc machine_defaults.cc member_summary.cc
-          start_undo.cc generated_cluster.cc store_engine.cc
+          start_undo.cc generated_cluster.cc store_engine.cc distribution.cc
   LIBS keyway_layout keyway_plugin_host keyway_resources keyway_system)
 keyway_host_library(keyway_offline LIGHT FOLDER offline
   SOURCES bulk_load.cc etcd_replay.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc
@@ -63,9 +66,13 @@ keyway_host_library(keyway_restart COLD FOLDER restart SOURCES restart_faults.cc
 keyway_host_library(keyway_reports COLD FOLDER reports
   SOURCES inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
   LIBS keyway_admission keyway_telemetry keyway_times)
+# This library replaces operator new and functions of the C library, so only keywayd and its test may link it.
+keyway_host_library(keyway_last_words LIGHT FOLDER system
+  SOURCES last_words.cc libc_hooks.cc plugin_libraries.cc plugin_watchdog.cc
+  LIBS keyway_plugin_host)
 keyway_host_library(keyway_host LIGHT FOLDER member
-  SOURCES daemon.cc kernel_table.cc node_host.cc offline_work.cc running_node.cc ../system/last_words.cc
-  LIBS keyway_core keyway_memory keyway_policy keyway_reports keyway_restart)
+  SOURCES daemon.cc kernel_table.cc node_host.cc offline_work.cc running_node.cc
+  LIBS keyway_core keyway_last_words keyway_memory keyway_policy keyway_reports keyway_restart)
 
 keyway_test(NAME plugin_host_test
   SOURCES plugins/authenticator_chain_test.cc plugins/dist_lock_test.cc plugins/option_faults_test.cc
@@ -88,7 +95,4 @@ keyway_test(NAME host_test
 keyway_test(NAME gates_test
   SOURCES admission/gate_test.cc admission/policy_gate_test.cc memory/memory_guard_test.cc
   LIBS keyway_admission keyway_memory)
-keyway_test(NAME last_words_test SOURCES system/last_words_test.cc system/last_words.cc LIBS keyway_plugin_host)
-if(TARGET last_words_test)
-  set_target_properties(last_words_test PROPERTIES UNITY_BUILD OFF)  # It replaces the program's operator new.
-endif()
+keyway_test(NAME last_words_test SOURCES system/last_words_test.cc LIBS keyway_last_words)

@@ -18,6 +18,7 @@
 #include "kernel/api/member_handle.h"
 #include "kernel/base/check.h"
 #include "kernel/base/reply_reaper.h"
+#include "kernel/base/watch_delivery.h"
 #include "kernel/config/config.h"
 #include "host/data/auto_restore.h"
 #include "host/data/data_directory.h"
@@ -25,6 +26,8 @@
 #include "host/data/force_new_cluster.h"
 #include "host/member/kernel_table.h"
 #include "host/system/last_words.h"
+#include "host/system/plugin_libraries.h"
+#include "host/system/plugin_watchdog.h"
 #include "host/live/identity_gate.h"
 #include "host/live/live_config.h"
 #include "host/data/master_keys.h"
@@ -37,6 +40,7 @@
 #include "host/system/service_manager.h"
 #include "host/data/set_aside_data.h"
 #include "host/common/config_file.h"
+#include "host/common/distribution.h"
 #include "host/common/generated_cluster.h"
 #include "host/common/installation.h"
 #include "host/start/config_checks.h"
@@ -52,7 +56,9 @@
 #include "host/telemetry/thread_metrics.h"
 #include "host/times/time_file.h"
 #include "host/data/unused_data.h"
+#include "host/plugins/fault_record.h"
 #include "host/plugins/plugin_set.h"
+#include "host/plugins/traced_callbacks.h"
 #include "keyway/owner.hpp"
 #include "layout/programs.h"
 
@@ -84,6 +90,12 @@ const char* AdviceFor(FailureReason reason) {
   return reason == FailureReason::kOutOfMemory ? kNoMemoryHint : "";
 }
 
+std::string DescribePlugins(const PluginSet& plugins) {
+  std::map<std::string, std::string> versions;
+  for (const InventoryItem& item : plugins.Inventory().items) versions[item.manifest.id] = item.manifest.version;
+  return FormatPluginVersions(versions);
+}
+
 class Daemon {
  public:
   Daemon(const DaemonOptions& options, const SignalHandling& signals)
@@ -97,11 +109,15 @@ class Daemon {
     services_.metrics = &metrics_;
     services_.kernel = KernelTable();
     services_.keys = keys_.table();
-    logger_.SetTap(std::bind_front(&RecorderSlot::NoteEvent, &services_.recorder));
+    logger_.SetTap([this](uint32_t level, std::string_view event, std::span<const kw_field> fields) {
+      if (!MustBypassRecorder()) services_.recorder.NoteEvent(level, event, fields);
+    });
   }
 
   int Run() {
-    InstallLastWords(&logger_);
+    SetLastWordsLogger(&logger_);
+    ProtectPluginLibraries(&logger_);
+    deliver_to_sink = &DeliverTraced;
     if (VerifyDistribution(FindInstallationRoot(), "", &lock_) != kExitOk) return kExitUsage;
     lock_.Enforce(&loader_);
     std::vector<ConfigError> errors;
@@ -113,6 +129,7 @@ class Daemon {
     const bool is_offline = options_.recover || options_.restore || options_.exports;
     if (is_offline) KeepOnlyDataPlugins(&config_);
     if (options_.check_only && !restart_check && !config_.data_dir.empty()) StandInForService();
+    StartPluginWatchdog(config_, &logger_, &metrics_);
     PluginSet plugins(&config_, &loader_, &services_);
     // After a syntax error there is nothing to load.
     if (!config_.plugins.empty()) plugins.Load(&errors);
@@ -125,7 +142,6 @@ class Daemon {
       std::fputs(FormatErrors(options_.config_file, errors).c_str(), stderr);
       return kExitUsage;
     }
-    RememberPlugins();
     if (options_.check_only) {
       std::fputs(PrintConfig(config_, plugins.PluginOptions()).c_str(), stdout);
       return std::fflush(stdout) == 0 ? kExitOk : kExitRuntime;
@@ -217,11 +233,14 @@ class Daemon {
   }
 
   int Serve(PluginSet* plugins, const DataDirectory& directory, const DataSwap& swap) {
+    const std::string distribution = ReadDistribution(FindInstallationRoot()).name;
     Log(&logger_, KW_LOG_INFO, "node_starting",
         {{"product", kProduct},
          {"name", config_.name},
          {"config", options_.config_file},
-         {"descriptors_max", RaiseDescriptorLimit()}});
+         {"descriptors_max", RaiseDescriptorLimit()},
+         {"distribution", distribution.empty() ? "none" : distribution},
+         {"plugins", DescribePlugins(*plugins)}});
     ReportMachineDefaults(&logger_, &metrics_);
     const std::vector<std::string> etcd_urls = plugins->ListenClientUrls("api-etcd");
     LogUnadvertisedUrls(config_, etcd_urls, plugins->ListenClientUrls(), &logger_);
@@ -318,6 +337,7 @@ class Daemon {
     running.gate.Start();
     status = plugins->StartApis();
     if (status.ok()) options_.on_started();
+    if (status.ok()) OpenFaultRecord(config_.data_dir, &metrics_);
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
     const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &running.time_keeper, &logger_);
     if (status.ok()) restart_monitor_->Start(*keys_.table(), (plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0);
@@ -526,6 +546,7 @@ int VerifyDistribution(const std::string& root, const std::string& lock_file, Di
 }
 
 int RunDaemon(const DaemonOptions& options, const SignalHandling& signals) {
+  InstallLastWords();  // Every thread, including the clock's, needs a signal stack.
   // Never destroyed: the signal thread uses it until the process ends.
   auto* daemon = new Daemon(options, signals);
   return daemon->Run();

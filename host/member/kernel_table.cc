@@ -3,6 +3,7 @@
 
 #include "kernel/api/member_handle.h"
 #include "host/plugins/host_services.h"
+#include "host/plugins/traced_callbacks.h"
 #include "host/member/running_node.h"
 #include "host/reports/inventory_json.h"
 
@@ -15,11 +16,13 @@ admission::PolicyGate& PolicyOf(const kw_host* host) { return RunningNodeOf(host
 
 void Submit(const kw_host* host, kw_request* const* requests, size_t count) noexcept {
   RunningNode& running = RunningNodeOf(host);
+  for (size_t i = 0; i < count; ++i) TraceRequest(PluginHost::From(host).plugin_id(), requests[i]);
   if (!running.memory.is_counting()) return running.gate.Submit(requests, count);
   const std::vector<kw_request*> admitted = running.memory.Admit({requests, count});
   if (!admitted.empty()) running.gate.Submit(admitted.data(), admitted.size());
 }
 uint64_t WatchOpen(const kw_host* host, const kw_watch* watch) noexcept {
+  if (watch->sink != nullptr) NoteWatchSink(PluginHost::From(host).plugin_id(), *watch->sink);
   return PolicyOf(host).OpenWatch(*watch);
 }
 void WatchCredit(const kw_host* host, uint64_t watch_id, uint64_t bytes) noexcept {

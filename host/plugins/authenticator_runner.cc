@@ -16,6 +16,7 @@
 #include "kernel/base/bytes.h"
 #include "keyway/error.h"
 #include "keyway/error.hpp"
+#include "supervision/call_stack.h"
 
 namespace keyway {
 namespace {
@@ -181,7 +182,10 @@ bool AuthenticatorRunner::AddThreadIfNeeded() {
     return true;
   try {
     // A thread that hangs in the plugin cannot be joined, so Stop() counts the threads instead.
-    std::thread([self = shared_from_this()] { self->ServeQueue(); }).detach();
+    std::thread([self = shared_from_this()] {
+      supervision::SetThreadOwner({});  // The API plugin whose request started this thread does not own it.
+      self->ServeQueue();
+    }).detach();
     ++threads_;
   } catch (const std::system_error&) {
     return threads_ != 0;

@@ -11,7 +11,10 @@
 #include "kernel/base/bytes.h"
 #include "kernel/base/thread_role.h"
 #include "host/plugins/first_layout.h"
+#include "host/plugins/fault_record.h"
+#include "host/plugins/traced_callbacks.h"
 #include "keyway/checker.h"
+#include "supervision/faults.h"
 
 namespace keyway {
 
@@ -20,6 +23,19 @@ const char* const kProduct = "keyway " KEYWAY_VERSION;
 namespace {
 
 NodeServices& ServicesOf(const kw_host* host) { return PluginHost::From(host).services(); }
+
+const char* PluginIdOf(const kw_host* host) { return PluginHost::From(host).plugin_id(); }
+
+// Runs a service that fires `completion` only if it returns KW_PENDING.
+template <typename Call>
+int32_t CallWithCompletion(const kw_host* host, kw_completion* completion, Call call) {
+  if (completion == nullptr) return call();
+  const auto done = completion->done;
+  TraceCompletion(PluginIdOf(host), completion);
+  const int32_t code = call();
+  if (code != KW_PENDING) completion->done = done;
+  return code;
+}
 
 // ---- keyway.log/1
 
@@ -35,6 +51,7 @@ void LogWrite(const kw_host* host, uint32_t level, const char* event, const kw_f
 uint64_t ClockMonoNs(const kw_host* host) noexcept { return ServicesOf(host).clock->MonoNs(); }
 uint64_t ClockWallNs(const kw_host* host) noexcept { return ServicesOf(host).clock->WallNs(); }
 int32_t ClockAfter(const kw_host* host, uint64_t delay_ns, kw_completion* completion) noexcept {
+  TraceCompletion(PluginIdOf(host), completion);
   ServicesOf(host).clock->After(delay_ns, completion);
   return KW_PENDING;
 }
@@ -109,12 +126,16 @@ constexpr kw_samples kSamplesTable = {sizeof(kw_samples), 0, SamplesCollect};
 
 int32_t IdentityAuthenticate(const kw_host* host, const kw_evidence* evidence, kw_principal* out,
                              kw_completion* completion) noexcept {
-  return ServicesOf(host).authenticators.Authenticate(*evidence, out, completion);
+  return CallWithCompletion(host, completion, [&] {
+    return ServicesOf(host).authenticators.Authenticate(*evidence, out, completion);
+  });
 }
 
 int32_t IdentityIdentify(const kw_host* host, const kw_evidence* evidence, kw_client* out,
                          kw_completion* completion) noexcept {
-  return ServicesOf(host).authenticators.Identify(*evidence, out, completion);
+  return CallWithCompletion(host, completion, [&] {
+    return ServicesOf(host).authenticators.Identify(*evidence, out, completion);
+  });
 }
 
 int32_t IdentityTls(const kw_host* host, const char* role, kw_tls** out, kw_error* error) noexcept {
@@ -134,7 +155,9 @@ int32_t IdentityTls(const kw_host* host, const char* role, kw_tls** out, kw_erro
 
 int32_t IdentitySeal(const kw_host* host, kw_slice password, kw_credential* out,
                      kw_completion* completion) noexcept {
-  return ServicesOf(host).authenticators.Seal(password, out, completion);
+  return CallWithCompletion(host, completion, [&] {
+    return ServicesOf(host).authenticators.Seal(password, out, completion);
+  });
 }
 
 int32_t IdentityIssueToken(const kw_host* host, const kw_principal* principal, kw_slice token_key,
@@ -162,10 +185,11 @@ constexpr kw_http_mounts kHttpMountsTable = {sizeof(kw_http_mounts), 0, ListHttp
 // ---- keyway.connections/1
 
 void AttachConnections(const kw_host* host, const kw_connection_source* source) noexcept {
-  ServicesOf(host).connections.Attach(source);
+  ServicesOf(host).connections.Attach(TraceConnectionSource(PluginIdOf(host), source));
 }
 void DetachConnections(const kw_host* host, const kw_connection_source* source) noexcept {
-  ServicesOf(host).connections.Detach(source);
+  ServicesOf(host).connections.Detach(TraceConnectionSource(PluginIdOf(host), source));
+  ForgetConnectionSource(source);
 }
 constexpr kw_connections kConnectionsTable = {sizeof(kw_connections), 0, AttachConnections, DetachConnections};
 
@@ -181,9 +205,13 @@ void SupervisorTell(const kw_host*, kw_slice line) noexcept {
   WriteWithin(STDERR_FILENO, ToView(line), 100);
   WriteWithin(STDERR_FILENO, "\n", 100);
 }
-void SupervisorEnd(const kw_host*) noexcept { _exit(kExitBrokenPlugin); }
+void SupervisorEnd(const kw_host*) noexcept {
+  supervision::AllowExit();
+  _exit(kExitBrokenPlugin);
+}
 constexpr kw_supervisor kSupervisorTable = {sizeof(kw_supervisor), 0, SupervisorThread, SupervisorTell,
                                             SupervisorEnd};
+constexpr supervision::HostService kSupervisionService = {&supervision::TakeLocalCallStack, &SaveFaultRecord};
 
 }  // namespace
 
@@ -203,6 +231,9 @@ const void* PluginHost::Get(const kw_host* host, const char* service_id) {
   const PluginHost& self = From(host);
   if (service_id == nullptr) return nullptr;
   const std::string_view id = service_id;
+  if (self.granted_ == KW_SUPERVISOR && id == supervision::kHostService) {
+    return supervision::AreFaultHandlersInstalled() ? &kSupervisionService : nullptr;
+  }
   bool is_needed = false;
   for (const char* const* need = self.descriptor_->needs; need != nullptr && *need != nullptr; ++need) {
     if (id == *need) is_needed = true;

@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <string>
 
+#include "host/plugins/traced_plugin.h"
 #include "kernel/base/bytes.h"
 
 namespace keyway {
@@ -37,6 +38,9 @@ class Question {
     const kw_faults faults = {this, [](void* self, const kw_config_item* item, const char* text) {
                                 static_cast<Question*>(self)->Add(item, text);
                               }};
+    static constexpr supervision::Function kCheck = {.name = "kw_descriptor.check", .thread = KW_THREAD_CONTROL};
+    const auto text = [](const char* maybe_text) { return maybe_text == nullptr ? "" : maybe_text; };
+    const supervision::CallScope scope(LabelPlugin(text(plugin.id), text(plugin.version)), kCheck);
     plugin.check(items_.data(), items_.size(), &faults);
   }
 

@@ -20,6 +20,7 @@
 #include "kernel/plugin/faults.h"
 #include "kernel/plugin/manifest.h"
 #include "host/plugins/option_faults.h"
+#include "host/plugins/traced_plugin.h"
 #include "keyway/error.hpp"
 #include "layout/programs.h"
 
@@ -229,8 +230,9 @@ uint32_t PluginSet::EvidenceKindsOf(const Instance& instance) {
   kw_authenticator table = {};
   Guarded(&error, [&] {
     kw_plugin* plugin = nullptr;
-    const int32_t code =
-        instance.descriptor->create(host.host(), items.data(), items.size(), &plugin, &error);
+    const int32_t code = CreateTracedPlugin(*instance.descriptor, &plugin, [&] {
+      return instance.descriptor->create(host.host(), items.data(), items.size(), &plugin, &error);
+    });
     if (code != KW_OK || !CheckInstance(plugin).ok()) return code;
     if (!CompleteTable(plugin->get(plugin, KW_AUTHENTICATOR), &table).ok()) table.caps = 0;
     plugin->destroy(plugin);
@@ -440,10 +442,12 @@ absl::Status PluginSet::CreateOne(Instance* instance) {
                                            const Options& options, kw_plugin** out, kw_error* failure) {
     const std::vector<kw_config_item> items = options.Items();
     const Role<kw_checker>& checker = checker_.role;
-    if (checker.plugin == nullptr || !is_checkable) {
-      return of.create(host, items.data(), items.size(), out, failure);
-    }
-    return checker.table.create(checker.plugin, &of, host, items.data(), items.size(), out, failure);
+    return CreateTracedPlugin(of, out, [&] {
+      if (checker.plugin == nullptr || !is_checkable) {
+        return of.create(host, items.data(), items.size(), out, failure);
+      }
+      return checker.table.create(checker.plugin, &of, host, items.data(), items.size(), out, failure);
+    });
   };
   const int32_t code = Guarded(&error, [&] {
     if (instance->stack != nullptr) return instance->stack->Create(create, &plugin, &error);

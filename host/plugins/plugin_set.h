@@ -75,8 +75,8 @@ class PluginSet {
   // Returns the values of the option `listen` of all [[api]] sections, or only of those with this plugin.
   std::vector<std::string> ListenClientUrls(std::string_view plugin_id = {}) const;
 
-  // Complete after Start(), until Stop(). At [check] level off these are the plugins' own instances and
-  // completed tables; at the other levels the checker stands between (keyway/checker.h).
+  // Complete after Start(), until Stop(). These are facades (traced_plugin.h) with completed tables. Unless
+  // [check] level is off, the checker stands behind them (keyway/checker.h).
   const Role<kw_kv_store>& store() const { return store_; }
   const Role<kw_log_store>& log() const { return log_; }
   const Role<kw_transport>& transport() const { return transport_; }

@@ -9,6 +9,7 @@
 #include <stdexcept>
 
 extern "C" const kw_entry* kw_plugin_entry_check_host(void);
+#include "supervision/watchdog.h"
 
 namespace keyway {
 namespace {
@@ -19,6 +20,7 @@ std::string fails_create, fails_start, throws_start, lacks_function;
 const kw_host* last_host = nullptr;
 const void* kernel_in_create = nullptr;  // What the last one got when it asked for it.
 bool maps_certificates = false;          // r-tokens is a chaining authenticator of certificates instead.
+std::string calls_in_send;               // The calls that were open during the last send().
 
 struct Recorder {
   kw_plugin plugin;
@@ -61,7 +63,13 @@ const void* TableOf(const std::string& name) {
       .listen = [](kw_plugin*, uint64_t, const char*, const char* const*, size_t, const kw_transport_sink*,
                    kw_error*) { return KW_OK + 0; },
       .set_peers = [](kw_plugin*, uint64_t, const kw_peer*, size_t, kw_error*) { return KW_OK + 0; },
-      .send = [](kw_plugin*, const kw_frame*, size_t count) { return count; },
+      .send =
+          [](kw_plugin*, const kw_frame*, size_t count) {
+            calls_in_send.clear();
+            for (const supervision::OpenCall& call : supervision::ListOpenCalls())
+              calls_in_send += std::string(call.plugin->id) + " " + call.function->name + ";";
+            return count;
+          },
       .stats = [](kw_plugin*, uint64_t, kw_transport_stats*) { return KW_OK + 0; },
   };
   static kw_authenticator auth = {
@@ -253,18 +261,15 @@ TEST_F(PluginSetTest, AbsentOptionalFunctionAnswersUnimplemented) {
   EXPECT_EQ(set.store().table.reclaim(nullptr, nullptr), KW_UNIMPLEMENTED);
 }
 
-// What it costs when it is off: nothing is between the kernel and the plugin.
-TEST_F(PluginSetTest, CheckLevelOffGivesThePluginsOwnTables) {
+TEST_F(PluginSetTest, CheckLevelOffOnlyRecordsTheCall) {
   PluginSet& set = Load(std::string(kAll) + "[check]\nlevel = \"off\"\n");
   ASSERT_TRUE(set.Create().ok());
   ASSERT_TRUE(set.Start().ok());
 
-  const auto& own = *static_cast<const kw_log_store*>(TableOf("r-log"));
-  EXPECT_EQ(set.log().table.append, own.append);
-  EXPECT_EQ(set.log().table.read, own.read);
+  EXPECT_EQ(set.transport().table.send(set.transport().plugin, nullptr, 0), 0u);
+  EXPECT_EQ(calls_in_send, "r-transport transport.send;");
+  EXPECT_TRUE(supervision::ListOpenCalls().empty());
   EXPECT_EQ(Self(set.log().plugin).name, "r-log");
-  EXPECT_EQ(set.transport().table.send, static_cast<const kw_transport*>(TableOf("r-transport"))->send);
-  EXPECT_EQ(set.store().table.get, static_cast<const kw_kv_store*>(TableOf("r-storage"))->get);
   EXPECT_EQ(last_host->get(last_host, KW_KERNEL), &kernel_);
 }
 
@@ -274,7 +279,8 @@ TEST_F(PluginSetTest, OtherCheckLevelsPutAWrapperBetween) {
     ASSERT_TRUE(set.Create().ok());
     ASSERT_TRUE(set.Start().ok());
 
-    EXPECT_NE(set.log().table.append, static_cast<const kw_log_store*>(TableOf("r-log"))->append);
+    EXPECT_EQ(set.transport().table.send(set.transport().plugin, nullptr, 0), 0u);
+    EXPECT_EQ(calls_in_send, "r-transport transport.send;r-transport transport.send;");
     kw_error error = {.size = sizeof(kw_error)};
     EXPECT_EQ(set.store().table.sync(set.store().plugin, &error), KW_OK);
     set.Stop();

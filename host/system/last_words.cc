@@ -1,124 +1,90 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/system/last_words.h"
 
-#include <dlfcn.h>
 #include <execinfo.h>
-#include <link.h>
 #include <signal.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
-#include <charconv>
 #include <cstdlib>
-#include <cstring>
 #include <exception>
 #include <new>
 #include <string_view>
-#include <vector>
 
+#include "host/plugins/fault_record.h"
 #include "host/plugins/host_services.h"
-#include "keyway/checker.h"
+#include "host/system/libc_hooks.h"
+#include "host/system/plugin_libraries.h"
+#include "supervision/faults.h"
+#include "supervision/watchdog.h"
+
+// The linker defines the bounds of the program's own code.
+extern "C" const char __executable_start[], etext[];
 
 namespace keyway {
 namespace {
 
+using supervision::Line;
+
+constexpr int kTraceFramesMax = 32;
+
 std::atomic<Logger*> last_logger{nullptr};
+constinit thread_local bool is_reporting_thread = false;
 
-// A line that is put together without memory of the heap.
-class Line {
- public:
-  Line& operator<<(std::string_view part) {
-    const size_t taken = std::min(part.size(), sizeof text_ - used_);
-    std::memcpy(text_ + used_, part.data(), taken);
-    used_ += taken;
-    return *this;
-  }
-  Line& operator<<(size_t number) {
-    char digits[24];
-    return *this << std::string_view(digits, std::to_chars(digits, digits + sizeof digits, number).ptr);
-  }
-  std::string_view text() const { return {text_, used_}; }
-
- private:
-  char text_[1024];
-  size_t used_ = 0;
-};
-
-bool IsChecker(const kw_entry* entry) {
-  for (const char* const* id = entry->plugins[0]->provides; *id != nullptr; ++id) {
-    if (std::string_view(*id) == KW_CHECKER) return true;
-  }
-  return false;
+// A damaged heap or a held lock can block a report, which must not keep the process alive.
+void AbortAfterDelay() {
+  sigevent event = {};
+  event.sigev_notify = SIGEV_SIGNAL;
+  event.sigev_signo = SIGABRT;
+  timer_t timer;
+  const itimerspec delay = {.it_interval = {}, .it_value = {.tv_sec = 5, .tv_nsec = 0}};
+  if (timer_create(CLOCK_MONOTONIC, &event, &timer) == 0) timer_settime(timer, 0, &delay, nullptr);
 }
 
-// Where the libraries of plugins lie, but for the checker, which is on the stack wherever a plugin is called. Known
-// before it is needed: after a crash the linker and the heap may be what is broken.
-struct Library {
-  uintptr_t begin, end;
-  char path[256];
-};
-Library libraries[64];
-std::atomic<size_t> library_count{0};
-
-int AddLibrary(dl_phdr_info* info, size_t, void* all) {
-  Library library = {UINTPTR_MAX, 0, ""};
-  const std::string_view path = info->dlpi_name;
-  if (path.empty() || path.size() >= sizeof library.path) return 0;
-  path.copy(library.path, path.size());
-  for (size_t i = 0; i < info->dlpi_phnum; ++i) {
-    const auto& segment = info->dlpi_phdr[i];
-    if (segment.p_type != PT_LOAD) continue;
-    const uintptr_t begin = info->dlpi_addr + segment.p_vaddr;
-    library.begin = std::min(library.begin, begin);
-    library.end = std::max(library.end, begin + segment.p_memsz);
+// The recorded call names the culprit, unless the stack shows that it has passed control to another plugin's callback.
+supervision::Culprit FindCulpritOnStack() {
+  static constexpr supervision::Function kCallback = {.name = "a callback"};
+  const supervision::Culprit recorded = supervision::FindCulprit();
+  const std::string_view recorded_id = recorded.plugin == nullptr ? "" : recorded.plugin->id;
+  void* addresses[kTraceFramesMax];
+  bool is_past_handler = false;
+  for (const void* address : std::span(addresses, static_cast<size_t>(backtrace(addresses, kTraceFramesMax)))) {
+    const bool is_host = address >= __executable_start && address < etext;
+    if (is_host && is_past_handler && recorded.plugin != nullptr) break;
+    is_past_handler = is_past_handler || !is_host;
+    const supervision::PluginLabel* const plugin = FindPluginAt(address, recorded_id);
+    if (plugin != nullptr) return plugin->id == recorded_id ? recorded : supervision::Culprit{plugin, &kCallback};
   }
-  static_cast<std::vector<Library>*>(all)->push_back(library);
-  return 0;
+  return recorded;
 }
 
-bool IsPlugin(const Library& library) {
-  void* const handle = dlopen(library.path, RTLD_LAZY | RTLD_NOLOAD);
-  void* const entry = handle == nullptr ? nullptr : dlsym(handle, KW_PLUGIN_ENTRY_SYMBOL);
-  return entry != nullptr && !IsChecker(reinterpret_cast<const kw_entry* (*)()>(entry)());
-}
-
-// The first of them on the stack.
-std::string_view Culprit() {
-  void* addresses[64];
-  const int count = backtrace(addresses, 64);
-  for (int i = 0; i < count; ++i) {
-    const auto at = reinterpret_cast<uintptr_t>(addresses[i]);
-    for (size_t j = 0; j < library_count.load(); ++j) {
-      if (at >= libraries[j].begin && at < libraries[j].end) return libraries[j].path;
-    }
+// The steps that may fail in a damaged process come last.
+void ReportFault(const supervision::Fault& fault) {
+  AbortAfterDelay();
+  const supervision::Culprit& culprit = fault.culprit;
+  const Line verdict = supervision::DescribeFault(fault);
+  WriteWithin(STDERR_FILENO, (Line(verdict) << "\n").text(), 100);
+  Line function;
+  function << (culprit.is_own_thread ? "a thread started in " : "") << culprit.function->name;
+  SaveFaultRecord(culprit.plugin, function.text().data(), fault.rule);
+  if (std::string_view(fault.rule) != "within-the-deadline") {  // The watchdog's own stack says nothing.
+    void* addresses[kTraceFramesMax];
+    backtrace_symbols_fd(addresses, backtrace(addresses, kTraceFramesMax), STDERR_FILENO);
   }
-  return {};
-}
-
-struct Signal {
-  int number;
-  const char* name;
-};
-constexpr Signal kSignals[] = {
-    {SIGSEGV, "SIGSEGV"}, {SIGBUS, "SIGBUS"}, {SIGILL, "SIGILL"}, {SIGFPE, "SIGFPE"}, {SIGABRT, "SIGABRT"}};
-
-// Names the plugin in whose code it happened; then as if there had been no handler, with a core file.
-void OnSignal(int number, siginfo_t* info, void*) {
-  const bool is_from_outside = info->si_code == SI_USER;  // A service manager sends SIGABRT to who hangs.
-  const std::string_view culprit = is_from_outside ? std::string_view() : Culprit();
-  if (!culprit.empty()) {
-    Line line;
-    for (const Signal& signal : kSignals) {
-      if (signal.number == number) line << signal.name;
-    }
-    line << ": the plugin library " << culprit << " is on the stack (rule no-crash)\n";
-    WriteWithin(STDERR_FILENO, line.text(), 100);
+  MarkReportingThread();
+  if (Logger* const logger = last_logger.load()) {
+    Log(logger, KW_LOG_ERROR, "plugin_broke_contract",
+        {{"verdict", verdict.text()},
+         {"plugin", culprit.plugin->id},
+         {"function", function.text()},
+         {"rule", fault.rule},
+         {"version", culprit.plugin->version}});
   }
-  signal(number, SIG_DFL);
-  raise(number);
 }
 
+// It runs if no plugin is at fault.
 [[noreturn]] void OnTerminate() {
   const char* what = "no exception";
   const std::exception_ptr exception = std::current_exception();
@@ -131,46 +97,36 @@ void OnSignal(int number, siginfo_t* info, void*) {
   } catch (...) {
     what = "an exception that is not a std::exception";
   }
-  const std::string_view culprit = Culprit();
-  Line line;
-  line << "std::terminate: " << what;
-  if (!culprit.empty()) line << "; the plugin library " << culprit << " is on the stack (rule no-exception)";
-  line << "\n";
-  WriteWithin(STDERR_FILENO, line.text(), 100);
-  if (!culprit.empty()) _exit(kExitBrokenPlugin);
+  WriteWithin(STDERR_FILENO, (Line() << "std::terminate: " << what << "\n").text(), 100);
   std::abort();
 }
 
 }  // namespace
 
-void InstallLastWords(Logger* logger) {
-  last_logger.store(logger);
+void InstallLastWords() {
   std::set_terminate(&OnTerminate);
   void* address;
   backtrace(&address, 1);  // The first one loads a library.
-  for (const Signal& signal : kSignals) {
-    struct sigaction action = {};
-    sigaction(signal.number, nullptr, &action);
-    if (action.sa_handler != SIG_DFL) continue;  // A sanitizer says more.
-    action.sa_sigaction = &OnSignal;
-    action.sa_flags = SA_SIGINFO | SA_ONSTACK;
-    sigaction(signal.number, &action, nullptr);
-  }
+  supervision::InstallFaultHandlers({.find_culprit = &FindCulpritOnStack,
+                                     .report = &ReportFault,
+                                     .exit = [](const supervision::Fault&) { _exit(kExitBrokenPlugin); }});
+  InstallLibcHooks();
 }
 
-void RememberPlugins() {
-  std::vector<Library> all;
-  dl_iterate_phdr(&AddLibrary, &all);
-  size_t count = 0;
-  for (const Library& library : all) {
-    if (count < std::size(libraries) && IsPlugin(library)) libraries[count++] = library;
-  }
-  library_count.store(count);
+void SetLastWordsLogger(Logger* logger) { last_logger.store(logger); }
+
+void MarkReportingThread() { is_reporting_thread = true; }
+
+bool MustBypassRecorder() {
+  return is_reporting_thread && std::ranges::any_of(supervision::ListOpenCalls(), [](const auto& call) {
+           return std::string_view(call.function->name).starts_with("recorder.");
+         });
 }
 
 void EndForMemory(size_t bytes) {
   static std::atomic<bool> is_ending{false};
   static constinit thread_local bool is_here = false;
+  supervision::AllowExit();
   if (is_here) _exit(kExitNoMemory);  // Not even the line below found room.
   is_here = true;
   while (is_ending.exchange(true)) pause();  // Another thread is at it.

@@ -14,12 +14,15 @@ inline constexpr int kExitNoMemory = 4;
 
 // A failed `new` ends the process from now on, here and in plugins, instead of throwing: who asked is rarely
 // who used the memory up, and what is half done cannot be trusted. (`new (std::nothrow)` gives NULL, as ever.)
-// An exception that nobody catches, a crash and an abort() name the plugin's library that the stack runs through.
-// `logger` lives as long as the process.
-void InstallLastWords(Logger* logger);
+// A crash, an uncaught exception or an exit() names the plugin at fault. Call it before the first thread starts.
+void InstallLastWords();
+// Reports go to this log too, and not only to standard error. `logger` lives as long as the process.
+void SetLastWordsLogger(Logger* logger);
 
-// Those that are loaded now are the ones to name.
-void RememberPlugins();
+// Declares that the calling thread reports faults, so that it must not wait for a recorder plugin that may be the cause.
+void MarkReportingThread();
+// Returns whether the calling thread reports faults while some thread is in a call of the recorder.
+bool MustBypassRecorder();
 
 // [any] Ends the process for want of `bytes`; 0: nobody knows how many.
 [[noreturn]] void EndForMemory(size_t bytes);

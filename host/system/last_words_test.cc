@@ -30,20 +30,18 @@ TEST(LastWords, WhoAsksWithNothrowIsAnswered) {
 #endif
 
 TEST(LastWords, ABadAllocThatNobodyCatchesIsWantOfMemory) {
-  NullLogger logger;
   EXPECT_EXIT(
       {
-        InstallLastWords(&logger);
+        InstallLastWords();
         std::thread([] { throw std::bad_alloc(); }).join();
       },
       kNoMemory, "^out of memory\n");
 }
 
 TEST(LastWords, AnotherExceptionIsTold) {
-  NullLogger logger;
   EXPECT_EXIT(
       {
-        InstallLastWords(&logger);
+        InstallLastWords();
         std::thread([] { throw std::runtime_error("oops"); }).join();
       },
       ::testing::KilledBySignal(SIGABRT), "std::terminate: oops\n");

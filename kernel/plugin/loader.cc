@@ -21,6 +21,7 @@
 #include "absl/strings/str_join.h"
 #include "kernel/base/check.h"
 #include "kernel/plugin/faults.h"
+#include "kernel/plugin/library_opener.h"
 #include "kernel/plugin/manifest.h"
 #include "keyway/trust.hpp"
 
@@ -31,6 +32,10 @@ std::vector<const kw_entry*>& StaticEntries() {
   static auto* entries = new std::vector<const kw_entry*>;
   return *entries;
 }
+
+LibraryOpener library_opener = [](const std::string& path, int flags, const std::vector<Manifest>&) {
+  return dlopen(path.c_str(), flags);
+};
 
 std::string ErrorText(int error) { return std::strerror(error); }
 
@@ -72,8 +77,7 @@ absl::StatusOr<Inspected> InspectFile(const std::string& path, const PluginLoade
 
 // Whether the bytes that were loaded are those that were checked and hashed: another file has another inode, and
 // writing to one, or moving it away and back, changes its ctime. Only somebody trusted can have done so, such as a
-// package manager at work. (Loaded through /proc/self/fd or a memfd they could not change at all. But then the
-// library has a name that debuggers, profilers and our own messages cannot use, and finds nothing by $ORIGIN.)
+// package manager at work.
 bool IsUnchanged(const Inspected& inspected) {
   struct stat now;
   const struct stat& then = inspected.info;
@@ -109,6 +113,8 @@ std::string_view Stem(std::string_view path) {
 }
 
 }  // namespace
+
+void SetLibraryOpener(LibraryOpener opener) { library_opener = opener; }
 
 void RegisterStaticPlugin(const kw_entry* entry) {
   auto& entries = StaticEntries();
@@ -184,7 +190,7 @@ absl::StatusOr<const kw_entry*> PluginLoader::LoadLibrary(const std::string& pat
     return absl::AlreadyExistsError(
         path + ": the library is already loaded in this process, but not as a plugin of this node");
   }
-  void* handle = dlopen(file, RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE);
+  void* handle = library_opener(inspected->path, RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE, inspected->manifests);
   if (handle == nullptr) {
     const char* reason = dlerror();
     return absl::FailedPreconditionError(absl::StrCat("cannot load ", reason == nullptr ? file : reason));

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "kernel/base/check.h"
+#include "kernel/base/watch_delivery.h"
 
 namespace keyway::watch {
 namespace {
@@ -125,7 +126,7 @@ void Outbox::Flush(uint64_t cluster_id, uint64_t member_id, uint64_t raft_term) 
       std::erase(full_, sink);
       sinks_.erase(target);
     }
-    target->deliver(target->self, delivery);
+    deliver_to_sink(target, delivery);
   }
   dirty_.clear();
   if (maybe_events_ != nullptr) std::exchange(maybe_events_, nullptr)->Unref();

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 keyway_plugin(NAME check-host LIGHT
-  SOURCES plugin.cc instance_check.cc verdict.cc call_stack.cc crash.cc poison.cc pending.cc watchdog.cc
+  SOURCES plugin.cc instance_check.cc verdict.cc crash.cc poison.cc pending.cc
     store_shadow.cc checked_store.cc checked_log.cc checked_transport.cc checked_identity.cc checked_host.cc
     checked_admission.cc checked_http.cc reply_copy.cc left_threads.cc
-  LIBS keyway_layout absl::strings)
+  LIBS keyway_layout keyway_supervision absl::strings)
 # Every checked call uses its thread-locals: a fixed place costs no call of the loader.
-set_source_files_properties(call_stack.cc verdict.cc PROPERTIES COMPILE_OPTIONS -ftls-model=initial-exec)
+set_source_files_properties(verdict.cc PROPERTIES COMPILE_OPTIONS -ftls-model=initial-exec)
 
 set(test_sources host_check_test.cc left_threads_test.cc log_check_test.cc rules_test.cc store_check_test.cc)
 set(test_libraries check-host_static)

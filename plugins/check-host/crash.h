@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Names the plugin when the process goes down inside of a wrapped call: by a signal such as SIGSEGV, by a use
-// of a sealed copy (poison.h), or in std::terminate.
+// check-host's signal handlers. They stay for the rest of the process, and repeated calls do nothing.
 #pragma once
 
 namespace keyway::check {
 
-// For the rest of the process; repeated calls do nothing. What is no plugin's fault goes on to the handlers
-// that were there before.
+// Turns the use of a sealed copy (poison.h) into a verdict. Other signals go on to the previous handlers.
+void InstallSealHandler();
+// Also installs the fault handlers of lib/supervision, for a host that has none.
 void InstallCrashHandlers();
 
 }  // namespace keyway::check

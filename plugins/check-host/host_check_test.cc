@@ -192,7 +192,7 @@ void HangInLoginsAndThenInASeal() {
   checked.table().authenticate(&facade.plugin, &evidence, &principal, &completions[0]);
   std::thread([&] { checked.table().login(&facade.plugin, &login, nullptr, nullptr); }).detach();
   while (!is_in_login) std::this_thread::yield();
-  Watchdog watchdog(Clock(), Logger(), {.stop_ns = 100'000'000, .disk_stop_ns = 100'000'000});
+  Watchdog watchdog(Logger(), {.stop_ns = 100'000'000, .disk_stop_ns = 100'000'000});
   watchdog.Add(&checked.pending());
   checked.table().seal(&facade.plugin, {}, &sealed, &completions[1]);
   while (true) pause();

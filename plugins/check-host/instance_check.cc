@@ -31,7 +31,7 @@ const PendingCalls* PendingOf(const std::unique_ptr<Checked>& checked) {
 }  // namespace
 
 InstanceCheck::InstanceCheck(Subject* subject, Watchdog* watchdog, const kw_host* host)
-    : subject_(*subject), watchdog_(*watchdog), host_(subject, host) {
+    : subject_(*subject), maybe_watchdog_(watchdog), host_(subject, host) {
   facade_.instance = this;
 }
 
@@ -99,7 +99,7 @@ void InstanceCheck::Destroy(kw_plugin* plugin) {
   InstanceCheck& self = Self(plugin);
   for (const PendingCalls* calls :
        {PendingOf(self.store_), PendingOf(self.log_), PendingOf(self.authenticator_)}) {
-    if (calls != nullptr) self.watchdog_.Remove(calls);
+    if (calls != nullptr && self.maybe_watchdog_ != nullptr) self.maybe_watchdog_->Remove(calls);
   }
   Guarded(self.subject_, kDestroy, [&] { self.inner_->destroy(self.inner_); });
 }
@@ -157,9 +157,9 @@ const Table* InstanceCheck::Wrap(const void* given, std::unique_ptr<Checked>* ch
   if (*checked != nullptr && std::memcmp(&table, &(*checked)->inner(), sizeof table) == 0) {
     return &(*checked)->table();
   }
-  if (const PendingCalls* old = PendingOf(*checked)) watchdog_.Remove(old);
+  if (const PendingCalls* old = PendingOf(*checked); old && maybe_watchdog_) maybe_watchdog_->Remove(old);
   *checked = std::make_unique<Checked>(&subject_, inner_, table, &facade_);
-  if (const PendingCalls* calls = PendingOf(*checked)) watchdog_.Add(calls);
+  if (const PendingCalls* calls = PendingOf(*checked); calls && maybe_watchdog_) maybe_watchdog_->Add(calls);
   return &(*checked)->table();
 }
 

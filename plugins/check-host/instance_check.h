@@ -47,7 +47,7 @@ class InstanceCheck {
   const Table* Wrap(const void* given, std::unique_ptr<Checked>* checked);
 
   Subject& subject_;
-  Watchdog& watchdog_;
+  Watchdog* const maybe_watchdog_;  // It is NULL if the host has its own.
   HostCheck host_;
   Facade facade_;
   LeftThreads threads_;

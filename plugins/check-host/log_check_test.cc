@@ -230,7 +230,7 @@ TEST_F(LogCheck, WatchdogEndsWhatNeverCompletes) {
         Recover();
         Deadlines deadlines;
         deadlines.disk_stop_ns = 100'000'000;
-        Watchdog watchdog(Clock(), Logger(), deadlines);
+        Watchdog watchdog(Logger(), deadlines);
         watchdog.Add(&checked_->pending());
         Append(1);
         while (true) pause();
@@ -246,7 +246,7 @@ TEST_F(LogCheck, WatchdogEndsWhatNeverReturns) {
         Recover();
         Deadlines deadlines;
         deadlines.disk_stop_ns = 100'000'000;
-        Watchdog watchdog(Clock(), Logger(), deadlines);
+        Watchdog watchdog(Logger(), deadlines);
         log_.reading = [](std::vector<kw_log_entry>*) {
           while (true) pause();
         };

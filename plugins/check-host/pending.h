@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "poison.h"
+#include "supervision/watchdog.h"
 #include "verdict.h"
 
 namespace keyway::check {
@@ -35,7 +36,7 @@ struct PendingCall {
   PendingCall* next_idle = nullptr;
 };
 
-class PendingCalls {
+class PendingCalls : public supervision::CompletionSource {
  public:
   explicit PendingCalls(const Subject* subject) : subject_(*subject) {}
 
@@ -59,6 +60,11 @@ class PendingCalls {
         if ((state & (kIdle | kFired)) == 0 && (state & kReturned) != 0) visit(chunk[i]);
       }
     }
+  }
+  void ListPending(std::vector<supervision::OpenCall>* calls) const override {
+    ForEachPending([&](const PendingCall& call) {
+      calls->push_back({&call, call.generation.load(std::memory_order_relaxed), &subject_, call.function});
+    });
   }
   const Subject& subject() const { return subject_; }
 

@@ -37,7 +37,12 @@ class CheckHost {
     if (!supervisor_.is_there()) {
       return Fail(error, KW_FAILED_PRECONDITION, "this host does not provide the service " KW_SUPERVISOR);
     }
-    watchdog_ = std::make_unique<Watchdog>(supervisor_.clock(), supervisor_.log(), deadlines_);
+    if (const supervision::HostService* host = supervisor_.maybe_supervision()) {
+      supervision::UseCallStacksOf(*host);
+      if (level_ == Level::kFull) InstallSealHandler();
+      return KW_OK;
+    }
+    watchdog_ = std::make_unique<Watchdog>(supervisor_.log(), deadlines_);
     InstallCrashHandlers();
     return KW_OK;
   }
@@ -46,8 +51,8 @@ class CheckHost {
 
   int32_t CreateChecked(const kw_descriptor& descriptor, const kw_host* host, const kw_config_item* items,
                         size_t item_count, kw_plugin** out, kw_error* error) const {
-    return InstanceCheck::Create(Subject::Make(descriptor.id, level_, supervisor_), watchdog_.get(),
-                                 descriptor, host, items, item_count, out, error);
+    return InstanceCheck::Create(Subject::Make(descriptor.id, level_, supervisor_, descriptor.version),
+                                 watchdog_.get(), descriptor, host, items, item_count, out, error);
   }
 
  private:

@@ -37,9 +37,9 @@ inline constexpr RuleText kRules[] = {
      "`return engine.Write(ops);` in a thunk, where `Write` throws",
      "`return Guard(error, [&] { return engine.Write(ops); });` from `keyway/error.hpp`; in C++, make thunks "
      "`noexcept`"},
-    {"no-crash", kEverywhere, Found::kCheap,
-     "A call into the plugin must not crash. The violation names the function, except for the descriptor's "
-     "check(), and the process dumps core.",
+    {"no-crash", kEverywhere, Found::kAlways,
+     "The plugin must not crash, overflow its stack or call exit(), in a call or on its own threads. After a "
+     "crash, the process dumps core.",
      "`view->inner->count` after `view_close` has freed it", "run the plugin's tests under AddressSanitizer"},
     {"code-of-the-enum", kEverywhere, Found::kCheap,
      "A function must return a code from `abi.h`. Only a function that takes a completion may return "
@@ -61,7 +61,7 @@ inline constexpr RuleText kRules[] = {
      "An argument must not be used after its lifetime, nor a reply after its release(). The options of "
      "create() are not checked.",
      "`last_key_ = op.key;` in `write`, whose slices are [call]", "`last_key_ = std::string(View(op.key));`"},
-    {"within-the-deadline", kEverywhere, Found::kCheap,
+    {"within-the-deadline", kEverywhere, Found::kAlways,
      "Calls must return and completions must fire within the deadlines in [check]. [core] and [any] "
      "functions must never block. A slow login fails at the host's deadline instead.",
      "a mutex in `send` that another thread holds during a write to a socket",

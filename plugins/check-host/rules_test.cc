@@ -66,7 +66,7 @@ TEST(RulesPage, SaysWhatTheTableSays) {
 }
 
 TEST(Rules, EachIsNamedByAVerdict) {
-  std::string sources;
+  std::string sources = Text(kSource / "lib/supervision/faults.cc");
   for (const auto& entry : std::filesystem::directory_iterator(kSource / "plugins/check-host")) {
     if (entry.is_directory()) continue;
     const std::string name = entry.path().filename();

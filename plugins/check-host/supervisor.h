@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Supervisor: what the checker has of its own host (keyway.supervisor/1, the log and the clock).
+// Supervisor: what the checker has of its own host (keyway.supervisor/1 and the log).
 #pragma once
 
 #include <string_view>
 
 #include "keyway/checker.h"
 #include "keyway/plugin.hpp"
+#include "supervision/call_stack.h"
 
 namespace keyway::check {
 
@@ -15,7 +16,10 @@ class Supervisor {
   Supervisor() = default;
   // `host` grants keyway.supervisor/1.
   explicit Supervisor(const kw_host* host)
-      : host_(host), table_(HostService<kw_supervisor>(host, KW_SUPERVISOR)), log_(host), clock_(host) {}
+      : host_(host),
+        table_(HostService<kw_supervisor>(host, KW_SUPERVISOR)),
+        supervision_(static_cast<const supervision::HostService*>(host->get(host, supervision::kHostService))),
+        log_(host) {}
 
   bool is_there() const { return table_ != nullptr; }
   // KW_THREAD_
@@ -27,13 +31,17 @@ class Supervisor {
     __builtin_unreachable();
   }
   const Logger& log() const { return log_; }
-  const Clock& clock() const { return clock_; }
+  // It is NULL unless the host reports crashes and hangs itself.
+  const supervision::HostService* maybe_supervision() const { return supervision_; }
+  void SaveFault(const supervision::PluginLabel& plugin, const char* function, const char* rule) const {
+    if (supervision_ != nullptr) supervision_->save_fault(&plugin, function, rule);
+  }
 
  private:
   const kw_host* host_ = nullptr;
   const kw_supervisor* table_ = nullptr;
+  const supervision::HostService* supervision_ = nullptr;
   Logger log_;
-  Clock clock_;
 };
 
 }  // namespace keyway::check

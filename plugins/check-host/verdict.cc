@@ -25,7 +25,8 @@ constinit thread_local bool is_own_thread = false;
   supervisor.log().Error("plugin_broke_contract", {{"verdict", std::string_view(text)},
                                                    {"plugin", std::string_view(subject.plugin())},
                                                    {"function", function},
-                                                   {"rule", rule.name()}});
+                                                   {"rule", rule.name()},
+                                                   {"version", subject.version}});
   // The log may be filtered or shared with much else; this line is not.
   supervisor.Tell(text);
   supervisor.End();
@@ -38,19 +39,19 @@ const char* NameOf(uint32_t thread) {
 
 }  // namespace
 
-Subject* Subject::Make(std::string plugin, Level level, const Supervisor& supervisor) {
+Subject* Subject::Make(std::string plugin, Level level, const Supervisor& supervisor, std::string plugin_version) {
   static std::mutex mutex;
   static auto* all = new std::vector<Subject*>;  // Keeps them reachable.
-  auto* subject = new Subject(std::move(plugin), level, supervisor);
+  auto* subject = new Subject(std::move(plugin), level, supervisor, std::move(plugin_version));
   std::lock_guard lock(mutex);
   all->push_back(subject);
   return subject;
 }
 
 void Subject::Condemn(const char* function, Rule rule, std::string_view what) const {
-  End(*this, function, rule,
-      absl::StrCat("plugin ", plugin_, " broke the contract: ", function, " ", std::string(what), " (rule ",
-                   rule.name(), ")"));
+  supervisor_.SaveFault(*this, function, rule.name());
+  const Function named = {.name = function};
+  End(*this, function, rule, std::string(supervision::DescribeFault({{this, &named}, rule.name(), what}).text()));
 }
 
 void Subject::CondemnKernel(const char* function, Rule rule, std::string_view what) const {

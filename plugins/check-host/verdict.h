@@ -18,6 +18,7 @@
 #include "absl/strings/str_cat.h"
 #include "call_stack.h"
 #include "rules.h"
+#include "supervision/faults.h"
 #include "supervisor.h"
 
 namespace keyway::check {
@@ -27,10 +28,15 @@ namespace keyway::check {
 enum class Level : uint8_t { kCheap, kFull };
 
 // One plugin instance under check. Never freed once made: its threads may call after its end.
-class Subject {
+class Subject : public supervision::PluginLabel {
  public:
   // The supervisor's host outlives the process's plugins.
-  static Subject* Make(std::string plugin, Level level, const Supervisor& supervisor);
+  static Subject* Make(std::string plugin, Level level, const Supervisor& supervisor,
+                       std::string plugin_version = "");
+  // The culprit must come from one of check-host's own calls.
+  static const Subject& Of(const supervision::Fault& fault) {
+    return *static_cast<const Subject*>(fault.culprit.plugin);
+  }
 
   const std::string& plugin() const { return plugin_; }
   Level level() const { return level_; }
@@ -50,10 +56,14 @@ class Subject {
   [[noreturn]] void CondemnKernel(const char* function, Rule rule, std::string_view what) const;
 
  private:
-  Subject(std::string plugin, Level level, const Supervisor& supervisor)
-      : plugin_(std::move(plugin)), level_(level), supervisor_(supervisor) {}
+  Subject(std::string plugin, Level level, const Supervisor& supervisor, std::string plugin_version)
+      : plugin_(std::move(plugin)), version_(std::move(plugin_version)), level_(level), supervisor_(supervisor) {
+    id = plugin_.c_str();
+    version = version_.c_str();
+  }
 
   const std::string plugin_;
+  const std::string version_;
   const Level level_;
   const Supervisor supervisor_;
   std::atomic<bool> is_unstarted_{false};

@@ -17,6 +17,8 @@
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
+#include "host/common/distribution.h"
+#include "host/common/installation.h"
 #include "host/common/machine_defaults.h"
 #include "host/common/start_undo.h"
 #include "host/member/daemon.h"
@@ -64,6 +66,15 @@ bool ReadIgnoreVariable(keyway::DaemonOptions* options) {
   if (value == "true" || value == "1") return true;
   std::fprintf(stderr, "keywayd: KEYWAY_IGNORE_CLUSTER_SETTINGS: expected true or false, got \"%s\"\n", variable);
   return false;
+}
+
+int PrintVersion() {
+  std::printf("%s\n%s", keyway::kProduct, keyway::DescribeBuild().c_str());
+  const keyway::Distribution distribution = keyway::ReadDistribution(keyway::FindInstallationRoot());
+  if (distribution.name.empty()) return keyway::kExitOk;
+  std::printf("distribution: %s\nplugins: %s\n", distribution.name.c_str(),
+              keyway::FormatPluginVersions(distribution.plugins).c_str());
+  return keyway::kExitOk;
 }
 
 int RunVerify(const std::string& distribution, std::string lock_file) {
@@ -123,10 +134,7 @@ int Main(int argc, char** argv, keyway::StartUndo* undo) {
   } catch (const CLI::ParseError& error) {
     return app.exit(error) == 0 ? keyway::kExitOk : keyway::kExitUsage;
   }
-  if (print_version) {
-    std::printf("%s\n%s", keyway::kProduct, keyway::DescribeBuild().c_str());
-    return keyway::kExitOk;
-  }
+  if (print_version) return PrintVersion();
   if (has_etcd_flags) {
     std::fputs("keywayd: --etcd-flags must be the first argument\n", stderr);
     return keyway::kExitUsage;

@@ -9,7 +9,9 @@
 #include <string>
 #include <thread>
 
+#include "host/system/last_words.h"
 #include "kernel/base/check.h"
+#include "supervision/faults.h"
 
 namespace keyway {
 namespace {
@@ -81,6 +83,8 @@ void StartLastGuard(std::function<void()> tell) {
     pthread_setname_np(pthread_self(), "last-guard");
     const sigset_t clock = SetOf({SIGALRM});
     WaitFor(clock);
+    supervision::AllowExit();
+    MarkReportingThread();
     struct sigaction end = {};
     end.sa_handler = [](int) { _exit(1); };
     KW_CHECK(sigaction(SIGALRM, &end, nullptr) == 0);

@@ -242,24 +242,24 @@ def test_mutants_without_a_defect_pass(make_node):
 
 @pytest.mark.parametrize("plugin, defect", [("api", "throws-on-its-own-thread"),
                                             ("storage", "throws-in-write")])  # fmt: skip
-def test_an_exception_names_the_library_at_level_off(make_node, plugin, defect):
+def test_an_exception_names_the_plugin_at_level_off(make_node, plugin, defect):
     case = Case(plugin, defect, "")
     node = make_node(case, level="off")
     load(node, case)
 
     assert node.wait_exit() == BROKEN
-    assert re.search(rf"std::terminate: a mutant's \w+; the plugin library \S*mutant-{plugin}\.so is on "
-                     r"the stack \(rule no-exception\)", node.log()), node.log()[-3000:]  # fmt: skip
+    assert re.search(rf"plugin mutant-{plugin} broke the contract: .* ended in std::terminate: a mutant's \w+ "
+                     r"\(rule no-exception\)", node.log()), node.log()[-3000:]  # fmt: skip
 
 
 @pytest.mark.parametrize("defect, signal", [("crashes-in-write", "SIGSEGV"), ("aborts-in-write", "SIGABRT")])
-def test_a_crash_names_the_library_at_level_off(make_node, defect, signal):
+def test_a_crash_names_the_plugin_at_level_off(make_node, defect, signal):
     case = Case("storage", defect, "")
     node = make_node(case, level="off")
     load(node, case)
 
     assert node.wait_exit() < 0
-    assert re.search(rf"{signal}: the plugin library \S*mutant-storage\.so is on the stack \(rule no-crash\)",
+    assert re.search(rf"plugin mutant-storage broke the contract: kv-store.write crashed with {signal} \(rule no-crash\)",
                      node.log()), node.log()[-3000:]  # fmt: skip
 
 

@@ -135,7 +135,7 @@ set_old_files_aside() {
   # Every data directory of Keyway has the file "proxy" or the directory "storage".
   if [ ! -e "$data_dir/proxy" ] && [ ! -d "$data_dir/storage" ]; then
     for file in "$data_dir"/*; do
-      case ${file##*/} in lost+found | before-cluster-* | flight-record | revision-times | '*') continue ;; esac
+      case ${file##*/} in lost+found | before-cluster-* | flight-record | plugin-fault | revision-times | '*') continue ;; esac
       fail "the data directory contains $file, which is not Keyway's. Nothing was changed."
     done
   fi
