@@ -132,11 +132,12 @@ void ReportSilentMember(const MemberView& member, bool can_be_removed, Diagnosis
                           "Wait. If this persists, look for snapshot_send_failed in the leader's log");
   }
   if (member.answers_peers) {
-    return diagnosis->Add(Cause::kMemberUnreachable, member.name(),
-                          "is running, but this command cannot reach its client port: " + member.error,
-                          "Add a URL that leads to it to --endpoints. If clients cannot reach it either, "
-                          "check [node] advertise_client_urls, "
-                          "the firewalls, and its limits of connections and open files");
+    return diagnosis->Add(
+        Cause::kMemberUnreachable, member.name(),
+        "is running, but this command cannot reach its client port: " + member.error,
+        "The cause is unknown. Look for plugin_call_slow in its log, which names a hung plugin. "
+        "If clients can reach it, add their URL to --endpoints. Otherwise compare [node] "
+        "advertise_client_urls with its address, and check its limits of connections and open files");
   }
   std::string advice = kHowToStart;
   if (member.member.clienturls().empty()) {
@@ -145,7 +146,10 @@ void ReportSilentMember(const MemberView& member, bool can_be_removed, Diagnosis
         "If it is running, check its peer URL, [cluster] token and peer certificate, and read its log. "
         "Otherwise: ");
   } else {
-    advice += ". If it is already running, check its machine and the network to it";
+    advice +=
+        ". If it is already running, look for plugin_call_slow in its log, and check its machine and the "
+        "network "
+        "to it";
   }
   advice += can_be_removed ? ". If it is permanently lost, run `keywayctl member remove " +
                                  HexId(member.member.id()) + "` and add a new member"

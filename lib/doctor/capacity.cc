@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <cmath>
 #include <map>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -137,20 +138,44 @@ void CheckFreeSpace(const MemberView& member, Diagnosis* diagnosis) {
   }
 }
 
+// The estimate is generous, so that clients are ruled out only if they cannot be the cause.
+std::string AdviseOnMemory(const MemberView& member, double used_bytes) {
+  constexpr double kBytesPerStoredByte = 16, kBytesPerItem = 1 << 10, kBytesPerConnection = 256 << 10;
+  const auto stored_bytes = static_cast<double>(member.status.dbsizeinuse());
+  const double items =
+      member.Count("etcd_debugging_mvcc_keys_total") + member.Count("etcd_debugging_mvcc_watcher_total");
+  const double explained_bytes = stored_bytes * kBytesPerStoredByte + items * kBytesPerItem +
+                                 member.Count("keyway_client_connections") * kBytesPerConnection;
+  if (stored_bytes <= 0 || 2 * explained_bytes >= used_bytes) {
+    return "Look for a client that leaks with `keywayctl top`. Delete unneeded keys and compact, or give the "
+           "member more memory. See /usr/share/doc/keyway/operate/runaway-client.md";
+  }
+  // The shipped plugins have the version of their release.
+  const auto shipped = std::ranges::find(member.plugins, "api-etcd", &keywaypb::PluginInfo::id);
+  std::set<std::string> others;
+  for (const keywaypb::PluginInfo& plugin : member.plugins) {
+    if (shipped == member.plugins.end() || plugin.version() != shipped->version())
+      others.insert(plugin.id() + " " + plugin.version());
+  }
+  return "Its " + ShowBytes(stored_bytes) +
+         " of data, its watches and its connections do not explain this. " + "A plugin may leak memory" +
+         (others.empty() ? "" : ", such as " + Joined(others, " or ")) +
+         ". Restart the member, and watch keyway_memory_used_bytes. If that stays level, give the member "
+         "more memory";
+}
+
 void CheckMemory(const MemberView& member, Diagnosis* diagnosis) {
   const double pressure = member.Count("keyway_memory_pressure");
   const double used = member.Count("keyway_memory_used_bytes");
   const double limit = member.Count("keyway_memory_limit_bytes");
   const double reserved = member.Count("keyway_memory_reserved_bytes");
   if (limit <= 0 || (pressure < 1 && used <= limit)) return;
-  diagnosis->Add(
-      Cause::kMemoryExhausted, member.name(),
-      std::string(used > limit ? "is above" : "is near") + " its memory limit: it uses " + ShowBytes(used) +
-          " of " + ShowBytes(limit) +
-          (reserved > 0 ? " and reserves " + ShowBytes(reserved) + " for deleting keys" : "") +
-          (pressure < 2 ? "" : ", and refuses the clients that add the most keys and leases"),
-      "Look for a client that leaks with `keywayctl top`. Delete unneeded keys and compact, or give the "
-      "member more memory. See /usr/share/doc/keyway/operate/runaway-client.md");
+  diagnosis->Add(Cause::kMemoryExhausted, member.name(),
+                 std::string(used > limit ? "is above" : "is near") + " its memory limit: it uses " +
+                     ShowBytes(used) + " of " + ShowBytes(limit) +
+                     (reserved > 0 ? " and reserves " + ShowBytes(reserved) + " for deleting keys" : "") +
+                     (pressure < 2 ? "" : ", and refuses the clients that add the most keys and leases"),
+                 AdviseOnMemory(member, used));
 }
 
 }  // namespace

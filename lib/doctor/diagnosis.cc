@@ -55,6 +55,10 @@ constexpr Consequences kConsequences[] = {
      kNoService | kSlowMachine | kNoBackup | MakeCauseSet(Cause::kCpuStarved)},
     {Cause::kDiskStalled, Reach::kCluster,
      kUnsteadyService | MakeCauseSet(Cause::kReadsFailing, Cause::kRequestsFailing)},
+    {Cause::kDiskStalled, Reach::kSubject, MakeCauseSet(Cause::kPluginHung)},
+    {Cause::kPluginHung, Reach::kSubject,
+     kNoService | kLateReport |
+         MakeCauseSet(Cause::kMemberUnreachable, Cause::kThreadSaturated, Cause::kAuditFailing)},
     {Cause::kStoreFull, Reach::kCluster, MakeCauseSet(Cause::kRequestsFailing)},
     {Cause::kMemberCutOff, Reach::kSubject, kSlowService},
     {Cause::kMemberDown, Reach::kSubject, MakeCauseSet(Cause::kPeerNotAccepting)},

@@ -62,6 +62,7 @@ Report Diagnose(const Survey& survey) {
   CheckClients(survey, &diagnosis);
   CheckCapacity(survey, &diagnosis);
   CheckOutcomes(survey, &diagnosis);
+  CheckPlugins(survey, &diagnosis);
   CheckThreads(survey, &diagnosis);
   CheckBackups(survey, &diagnosis);
   CheckSecurity(survey, &diagnosis);

@@ -91,6 +91,8 @@ void CheckRestarts(const MemberView& member, Diagnosis* diagnosis) {
                            ShowWhole(crashes) + " after a crash or a failure), most recently " + last;
   // The loop has ended when this run has lasted twice as long as the earlier ones.
   if (uptime_s < std::max(kSteadyUptimeSecondsMin, 2 * span_s / (starts - 1))) {
+    if (const std::string fault = DescribePluginFault(member); !fault.empty())
+      return diagnosis->Add(Cause::kMemberRestarting, member.name(), text + ". It " + fault, kPluginAdvice);
     diagnosis->Add(Cause::kMemberRestarting, member.name(), text,
                    "List the restarts with `keywayctl events --kind restart`. Read its log, and check its "
                    "memory limit and its liveness probe");

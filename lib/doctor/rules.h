@@ -14,6 +14,9 @@ namespace keyway::doctor {
 
 inline constexpr char kRecoveryPage[] = "/usr/share/doc/keyway/operate/disaster-recovery.md";
 inline constexpr char kTlsPage[] = "/usr/share/doc/keyway/operate/tls.md";
+inline constexpr char kPluginAdvice[] =
+    "Send its log to the plugin's author, and roll the plugin back or remove it. See "
+    "/usr/share/doc/keyway/extend/upgrade-plugin.md";
 
 void CheckHistory(const Survey& survey, Diagnosis* diagnosis);
 void CheckAvailability(const Survey& survey, Diagnosis* diagnosis);
@@ -28,7 +31,11 @@ void CheckConfiguration(const Survey& survey, Diagnosis* diagnosis);
 void CheckDifferences(const Survey& survey, Diagnosis* diagnosis);
 // It must follow the rules that know a cause, because it adds nothing to their findings.
 void CheckOutcomes(const Survey& survey, Diagnosis* diagnosis);
+// It must follow CheckOutcomes(), whose finding about restarts may name the plugin already.
+void CheckPlugins(const Survey& survey, Diagnosis* diagnosis);
 
+// Returns "was ended ... by the plugin ..." if a plugin recently ended the member's previous run, and otherwise "".
+std::string DescribePluginFault(const MemberView& member);
 bool HasLeader(const MemberView& member);
 // Returns the advice for a member whose requests fail or are slow.
 std::string AdviseOnRequests(const MemberView& member);

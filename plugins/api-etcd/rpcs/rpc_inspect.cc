@@ -34,7 +34,7 @@ constexpr std::string_view kReportedMetrics =
     "keyway_snapshot_ etcd_server_snapshot_apply_in_progress_total keyway_scrub_stalled "
     "etcd_network_snapshot_send_inflights_total etcd_network_snapshot_receive_inflights_total "
     "keyway_encryption_ keyway_thread_busy_ratio keyway_thread_cpu_wait_ratio keyway_cpu_ "
-    "keyway_trouble_ keyway_migration_";
+    "keyway_trouble_ keyway_plugin_ keyway_migration_";
 
 constexpr std::pair<std::string_view, const char*> kFiguresByMetric[] = {
     {"etcd_debugging_mvcc_keys_total", "keys"},
@@ -148,10 +148,10 @@ void ParseReport(std::string_view text, doctor::ReportParser* parser, doctor::Se
   const bool has_metrics_page =
       !out->member().clienturls().empty() && view->OptionValues("api-etcd", "http_listen").empty() &&
       std::ranges::count(view->plugins, "metrics-prometheus", &keywaypb::PluginInfo::id) != 0;
-  if (!has_metrics_page) {
-    for (const keywaypb::Sample& sample : view->metrics.samples) {
-      if (sample.name() != "etcd_debugging_mvcc_keys_total") *out->add_samples() = sample;
-    }
+  for (const keywaypb::Sample& sample : view->metrics.samples) {
+    // A hung plugin may block the metrics page.
+    const bool is_needed = !has_metrics_page || sample.name() == "keyway_plugin_open_call_seconds";
+    if (is_needed && sample.name() != "etcd_debugging_mvcc_keys_total") *out->add_samples() = sample;
   }
   for (const ReportJson& slow : report.at("slow_requests")) ReadSlowRequest(slow, out->add_slow_requests());
   settings->AddView(out->member().id(), out->member().name(), configuration.settings,

@@ -9,7 +9,8 @@ from harness.auth import enable_auth
 from harness.client import rpc
 from harness.ctl import run_keywayctl
 from harness.fault_matrix.row import Expected, Steps, row
-from harness.fault_matrix.scene import Scene
+from harness.fault_matrix.scene import Scene, edit_config, put
+from harness.faulty_plugin import build_faulty_plugin
 from harness.webhook import Service
 
 
@@ -111,3 +112,20 @@ def moved_data_directory(scene: Scene) -> Steps:
     finding = yield Expected(node.name, r"^cannot use the directory of \[storage\]")
     scene.follow(finding, "snapshot save", FILE="rescue.db")
     moved.rename(store)
+
+
+@row("plugin_hung")
+def hung_observer(scene: Scene) -> Steps:
+    node = scene.make_cluster(1).one
+    library, switch = build_faulty_plugin(node.directory, "KW_REQUEST_OBSERVER"), node.directory / "hang"
+    config = node.config().replace("[check]", '[check]\ndeadline_stop = "1h"')
+    edit_config(node, lambda _: f'{config}[[observer]]\nplugin = "{library}"\n')
+    node.wrapper = ["env", "FAULT=hang", "FAULT_SITE=table", f"FAULT_FILE={switch}"]
+    scene.start()
+    switch.touch()
+    put(node, b"k")
+    finding = yield Expected(node.name, "for the plugin faulty 1.2.3 in request-observer.observe")
+    scene.expect_advice(finding, "Restart the member")
+    node.kill()
+    switch.unlink()
+    node.start()

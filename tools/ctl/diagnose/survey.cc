@@ -277,11 +277,16 @@ void ReadInspection(const Context& context, Survey* out) {
                                ? chosen->Count("etcd_network_active_peers", {"Remote", HexId(view.member.id())}) > 0
                                : report.error().empty();
       if (view.plugins.empty()) view.plugins = report.plugins();
-      // A member has no client URL until it has joined.
-      if ((view.answers() || view.endpoint.empty()) && view.metrics.empty()) {
+      // A hung plugin can block the client port and its pages, and then only the report names the plugin.
+      const auto is_open_call = [](const keywaypb::Sample& sample) {
+        return sample.name() == "keyway_plugin_open_call_seconds";
+      };
+      const bool uses_report = view.answers() || view.endpoint.empty();  // A joining member has no client URL.
+      if (view.metrics.empty() && (!uses_report || std::ranges::all_of(report.samples(), is_open_call))) {
+        std::ranges::copy_if(report.samples(), std::back_inserter(view.metrics.samples), is_open_call);
+      } else if (view.metrics.empty()) {
         view.metrics.samples.assign(report.samples().begin(), report.samples().end());
         // The report then stands in for all pages, such as those that a port for gRPC alone does not serve.
-        if (view.metrics.empty()) continue;
         view.plugins_error.clear();
         view.clock_ahead_s = MeasureClockAhead(report.time_ms() / 1000, asked_s);
       }
