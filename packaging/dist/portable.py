@@ -109,9 +109,9 @@ def link_with_sysroot(
             "-static-libstdc++",
             "-static-libgcc",
         ]
-        flags += ["-pie", HARDENING, f"-Wl,--version-script={script}"]
+        flags += ["-pie", HARDENING, f"-Wl,--export-dynamic,--version-script={script}"]
         if exports:
-            flags += ["-Wl,--export-dynamic,--disable-new-dtags,-rpath,$ORIGIN/../lib"]
+            flags += ["-Wl,--disable-new-dtags,-rpath,$ORIGIN/../lib"]
         flags += ["-Wl,--wrap=pthread_cond_timedwait"]  # glibc_backports.c explains this.
         # Before glibc 2.34, a program that loads libpthread late or never gets mutexes that do nothing.
         system = ["-Wl,--no-as-needed", *GLIBC_LIBRARIES]

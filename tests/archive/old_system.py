@@ -15,6 +15,8 @@ from pathlib import Path
 from harness import paths
 from harness.launcher import Launched
 
+# keywayd replaces these functions for its plugins, to name the one that crashes or exits.
+LIBC_HOOKS = {"pthread_create", "pthread_sigmask", "sigprocmask", "exit", "quick_exit", "_exit", "_Exit"}
 SYSROOT = paths.BUILD / "archive/conda/x86_64-conda-linux-gnu/sysroot"
 USER_ID = 12345
 # Each process has its own mounts, so that it sees no program but its own. Only the working directory is writable.

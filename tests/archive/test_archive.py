@@ -10,7 +10,7 @@ import subprocess
 import urllib.request
 
 import pytest
-from old_system import SYSROOT, OldSystem, serve_names
+from old_system import LIBC_HOOKS, SYSROOT, OldSystem, serve_names
 
 from harness import paths, peers, pki
 from harness.cluster import wait_until
@@ -167,11 +167,11 @@ def test_no_script_or_template_is_taken_from_the_folder_above(unpacked, tmp_path
         assert done.returncode == 1 and "use the complete archive" in done.stderr
 
 
-def test_the_executable_is_hardened_and_exports_no_function(unpacked):
+def test_the_executable_is_hardened_and_exports_only_its_hooks(unpacked):
     listing = subprocess.check_output(["readelf", "-Wdl", "--dyn-syms", unpacked / "etcd"], text=True)
     assert "NOW PIE" in listing and "GNU_RELRO" in listing and re.search(r"GNU_STACK.* RW ", listing)
     assert "RPATH" not in listing and "RUNPATH" not in listing
-    assert re.findall(r"FUNC +\w+ +\w+ +\d+ .*", listing) == []
+    assert set(re.findall(r"FUNC +\w+ +\w+ +\d+ (.*)", listing)) == LIBC_HOOKS
 
 
 def test_the_backports_behave_like_glibc(system, tmp_path, monkeypatch):

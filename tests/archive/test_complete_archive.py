@@ -9,7 +9,7 @@ import subprocess
 import tomllib
 
 import pytest
-from old_system import OldSystem
+from old_system import LIBC_HOOKS, OldSystem
 
 from harness import distribution, paths
 from harness.toolchain_root import ToolchainRoot, find_complete_archive
@@ -141,11 +141,12 @@ def test_all_examples_are_valid_and_no_link_is_broken(unpacked, tmp_path):
             assert (page.parent / target).exists(), f"{page}: {target}"
 
 
-def test_the_executables_export_nothing_that_the_libraries_of_the_system_define(unpacked):
+def test_the_executables_export_only_their_plugins_and_hooks(unpacked):
     listing = subprocess.check_output(["readelf", "-Wdl", "--dyn-syms", unpacked / "bin/keywayd"], text=True)
     assert "NOW PIE" in listing and "GNU_RELRO" in listing and re.search(r"GNU_STACK.* RW ", listing)
     exported = re.findall(r"FUNC +\w+ +\w+ +\d+ (.*)", listing)
-    assert exported and all(name.startswith("kw_complete_archive_plugin_") for name in exported)
+    plugins = {name for name in exported if name.startswith("kw_complete_archive_plugin_")}
+    assert plugins and set(exported) - plugins == LIBC_HOOKS
 
 
 def test_nothing_is_taken_from_the_folders_above(unpacked, tmp_path):
