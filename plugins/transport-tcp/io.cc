@@ -45,7 +45,7 @@ void Io::MakeMetrics() {
   }
   evictions_ = Counter(host_, "keyway_tls_handshakes_evicted_total",
                        "Unfinished TLS handshakes that were closed to admit newer ones.", {{"port", "peer"}});
-  clear_text_peers_ = Gauge(host_, "keyway_peer_tls_exemptions",
+  clear_text_peers_ = Gauge(host_, "keyway_tls_peer_exemptions",
                             "Members with which clear text is allowed despite an https:// URL or port.");
 }
 
