@@ -23,6 +23,7 @@
 #include "keyway/slice.hpp"
 #include "keyway/testing/faults.hpp"
 #include "keyway/testing/pki.hpp"
+#include "material.h"
 
 extern "C" const kw_entry* kw_plugin_entry_auth_mtls(void);
 
@@ -428,6 +429,15 @@ TEST_F(AuthMtls, StaleListCountsAndIsWarnedOf) {
   EXPECT_GE(host_.CountLines("past its next update"), 1);
   EXPECT_EQ(Ask(alice).code, KW_OK);
   EXPECT_EQ(Ask(eve).code, KW_UNAUTHENTICATED);
+}
+
+TEST(CertificateRenewal, IsDueInTheLastSixthOfTheLifetimeAndAtMostThirtyDaysAhead) {
+  constexpr int64_t kHour = 3600, kDay = 24 * kHour;
+  EXPECT_EQ(FindRenewalTime(0, kHour), kHour - 600);
+  EXPECT_EQ(FindRenewalTime(kDay, 2 * kDay), (2 * kDay) - (4 * kHour));
+  EXPECT_EQ(FindRenewalTime(0, 90 * kDay), 75 * kDay);
+  EXPECT_EQ(FindRenewalTime(0, 3650 * kDay), 3620 * kDay);
+  EXPECT_EQ(FindRenewalTime(kDay, kHour), kHour);
 }
 
 // It was warned of when the files were read only: a node that ran on never said it.

@@ -175,6 +175,10 @@ int32_t Authenticator::StartPort(Port* port, const char* name, const Files& file
   const LogField label("port", name);
   port->expiry = Gauge(host_, "keyway_tls_certificate_expiry_timestamp_seconds",
                        "Expiry of this node's certificate, in Unix time.", {label});
+  port->renewal_due =
+      Gauge(host_, "keyway_tls_certificate_renewal_due_timestamp_seconds",
+            "Unix time at which this node's certificate has a sixth of its lifetime left, or 30 days if that is less.",
+            {label});
   port->lists_due =
       Gauge(host_, "keyway_tls_crl_next_update_timestamp_seconds",
             "Earliest nextUpdate of the loaded CRLs, in Unix time; 0 if there is no CRL.", {label});
@@ -206,6 +210,7 @@ int32_t Authenticator::StartPort(Port* port, const char* name, const Files& file
 
 void Authenticator::Publish(Port* port, std::shared_ptr<Material> material) {
   port->expiry.Set(static_cast<uint64_t>(std::max<int64_t>(material->expires_s, 0)));
+  port->renewal_due.Set(static_cast<uint64_t>(std::max<int64_t>(material->renewal_due_s, 0)));
   port->lists_due.Set(static_cast<uint64_t>(material->lists_due_s));
   const std::set<uint64_t> revocations = HashRevocations(*material);
   uint32_t hash = 0;  // Every metrics format prints 32 bits exactly.

@@ -55,7 +55,7 @@ class Authenticator {
     std::shared_ptr<const Material> current;  // Guarded by mutex_.
     std::map<std::string, Verdict> verdicts;  // Of the thread: of the current material, by digest.
     uint64_t verdict_generation = 0;
-    Gauge expiry, lists_due, is_rejected, revoked_count, revoked_hash;
+    Gauge expiry, renewal_due, lists_due, is_rejected, revoked_count, revoked_hash;
     Counter reloads, reload_failures;
     std::array<Counter, tls::kRefusalCount> refusals;
   };

@@ -197,12 +197,16 @@ bool FillMaterial(const Files& files, const PemSet& pem, Material* out, Fault* f
   out->leaf = ReadKeyPair(files.chain, pem.chain, files.key, pem.key, fault);
   if (out->leaf == nullptr) return false;
   out->expires_s = SecondsOf(X509_get0_notAfter(out->leaf.get()));
+  out->renewal_due_s = FindRenewalTime(SecondsOf(X509_get0_notBefore(out->leaf.get())), out->expires_s);
   out->description = tls::Describe(out->leaf.get());
   tls::X509Ptr dial_leaf;
   if (files.dial_chain.is_set()) {
     dial_leaf = ReadKeyPair(files.dial_chain, pem.dial_chain, files.dial_key, pem.dial_key, fault);
     if (dial_leaf == nullptr) return false;
-    out->expires_s = std::min(out->expires_s, SecondsOf(X509_get0_notAfter(dial_leaf.get())));
+    const int64_t dial_expires_s = SecondsOf(X509_get0_notAfter(dial_leaf.get()));
+    out->expires_s = std::min(out->expires_s, dial_expires_s);
+    out->renewal_due_s = std::min(
+        out->renewal_due_s, FindRenewalTime(SecondsOf(X509_get0_notBefore(dial_leaf.get())), dial_expires_s));
   }
   if (!files.has_roots()) return true;
   if (!ReadTrust(files, pem, out, fault)) return false;
@@ -259,12 +263,23 @@ std::string SharedRootOf(const Material& one, const Material& other) {
   return "";
 }
 
+int64_t FindRenewalTime(int64_t not_before_s, int64_t not_after_s) {
+  constexpr int64_t kNoticeSecondsMax = int64_t{30} * 86400;
+  return not_after_s - std::clamp<int64_t>((not_after_s - not_before_s) / 6, 0, kNoticeSecondsMax);
+}
+
 std::vector<std::string> WarningsOf(const Files& files, const Material& material, int64_t now_s) {
   std::vector<std::string> warnings;
   if (material.expires_s <= now_s) {
     const bool is_dial_leaf = SecondsOf(X509_get0_notAfter(material.leaf.get())) > now_s;
     warnings.push_back((is_dial_leaf ? files.dial_chain : files.chain).Text() +
                        ": the certificate has expired");
+  } else if (material.renewal_due_s <= now_s) {
+    const X509* const leaf = material.leaf.get();
+    const bool is_dial_leaf =
+        FindRenewalTime(SecondsOf(X509_get0_notBefore(leaf)), SecondsOf(X509_get0_notAfter(leaf))) > now_s;
+    warnings.push_back((is_dial_leaf ? files.dial_chain : files.chain).Text() +
+                       ": the certificate expires soon. Renew it, or check its automatic renewal");
   }
   if (!material.own_refusal.empty()) warnings.push_back(Fault{files.roots, material.own_refusal}.Text());
   if (material.lists_due_s != 0 && material.lists_due_s <= now_s) {

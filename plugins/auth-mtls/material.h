@@ -35,6 +35,7 @@ struct Material {
   tls::StorePtr store;                   // Roots and lists; NULL without roots.
   int64_t expires_s = 0;                 // Since 1970: the end of the leaf,
   int64_t lists_due_s = 0;               // and the earliest next update of a list, 0 if none.
+  int64_t renewal_due_s = 0;             // The earliest FindRenewalTime() of the leaves.
   std::string description;               // Of the leaf.
   std::vector<std::string> stray_lists;  // Who has issued the lists that none of the roots has signed.
 };
@@ -42,8 +43,12 @@ struct Material {
 // Checks that the set is whole and fits together. NULL: `*fault` says what does not.
 std::shared_ptr<Material> MakeMaterial(const Files& files, PemSet pem, Fault* fault);
 
-// What an operator should mend although the material is used: an expired leaf, a stale list, a key that
-// everybody can read.
+// Returns the time from which a certificate counts as expiring: the last sixth of its lifetime, and at most 30 days.
+// Automatic issuers renew after a half or two thirds of the lifetime, so that time is reached only if a renewal has failed.
+int64_t FindRenewalTime(int64_t not_before_s, int64_t not_after_s);
+
+// Returns the faults that do not prevent the use of the material: a leaf that expires soon or has expired, a stale CRL, or
+// a key that every user can read.
 std::vector<std::string> WarningsOf(const Files& files, const Material& material, int64_t now_s);
 
 // An authority that both trust, described; empty if there is none.

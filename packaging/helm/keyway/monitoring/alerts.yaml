@@ -249,7 +249,7 @@ groups:
           description: "Run: keywayctl doctor"
       - alert: KeywayCertificateExpiring
         expr: max by (namespace, job, finding, subject) (keyway_finding{job=~".*keyway.*", finding="certificate_expiring"}) == 1
-        for: 10m
+        for: 2m  # A certificate that lasts an hour gives ten minutes of notice.
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.subject }} expires soon."
