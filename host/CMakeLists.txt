@@ -48,7 +48,7 @@ keyway_host_library(keyway_policy LIGHT FOLDER policy
           copy_guard.cc quota_usage.cc rule_requests.cc slow_leader.cc space_guard.cc transfer_backoff.cc
   LIBS keyway_api keyway_limits keyway_sdk keyway_text)
 keyway_host_library(keyway_live_options COLD FOLDER live
-  SOURCES live_config.cc option_table.cc overlay.cc plugin_updates.cc settings_json.cc
+  SOURCES edited_options.cc live_config.cc option_table.cc overlay.cc plugin_updates.cc settings_json.cc
   LIBS keyway_start)
 keyway_host_library(keyway_admission FOLDER admission
   SOURCES delay_queues.cc gate.cc holders.cc key_accesses.cc policy_gate.cc ranking.cc request_cost.cc stand_in_requests.cc
@@ -62,7 +62,8 @@ keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc
           client_tracker.cc vitals.cc directory_probe.cc
   LIBS keyway_admission keyway_api keyway_limits keyway_live_options)
-keyway_host_library(keyway_restart COLD FOLDER restart SOURCES restart_faults.cc restart_monitor.cc restart_probe.cc LIBS keyway_start)
+keyway_host_library(keyway_restart COLD FOLDER restart SOURCES restart_faults.cc restart_monitor.cc restart_probe.cc
+  start_setup.cc LIBS keyway_start)
 keyway_host_library(keyway_reports COLD FOLDER reports
   SOURCES inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
   LIBS keyway_admission keyway_telemetry keyway_times)
@@ -89,8 +90,9 @@ keyway_test(NAME host_test
           reports/inventory_json_test.cc reports/presentation_test.cc reports/member_reports_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
           telemetry/directory_probe_test.cc restart/restart_schedule_test.cc member/wakeup_probe_test.cc
+          live/edited_options_test.cc restart/start_setup_test.cc
           ../kernel/api/kernel_test.cc
-  LIBS keyway_memory keyway_policy keyway_reports)
+  LIBS keyway_memory keyway_policy keyway_reports keyway_restart)
 # These tests use a fake member, and link none of the kernel's replicated logic.
 keyway_test(NAME gates_test
   SOURCES admission/gate_test.cc admission/policy_gate_test.cc memory/memory_guard_test.cc

@@ -3,7 +3,8 @@
 // A running member checks that it could start again by running the first steps of a start in a new process: `keywayd
 // --check-config`, or keyway-etcd with the member's flags. These definitions are the contract between those programs.
 //
-// The request travels in the environment, so a program of another release ignores it and makes an ordinary check.
+// The request travels in the environment, so a program of another release ignores it and makes an ordinary check. A check
+// prints its faults on standard error, and the options that it has read on standard output (host/live/edited_options.h).
 #pragma once
 
 #include <cstdlib>

@@ -13,6 +13,7 @@
 #include "host/common/generated_config.h"
 #include "host/common/machine_defaults.h"
 #include "host/common/restart_check.h"
+#include "host/live/edited_options.h"
 #include "host/live/overlay.h"
 #include "host/live/plugin_updates.h"
 #include "host/start/config_checks.h"
@@ -86,11 +87,15 @@ LiveConfig::LiveConfig(const Config& config, Dependencies dependencies) : deps_(
   }
 }
 
-OptionTable LiveConfig::ListOwnOptions(const Config& config, const PluginSet& plugins) const {
+OptionTable ListLoadedOptions(const Config& config, const PluginSet& plugins) {
   std::vector<const kw_descriptor*> descriptors;
   descriptors.reserve(config.plugins.size());
   for (size_t i = 0; i < config.plugins.size(); ++i) descriptors.push_back(&plugins.DescriptorOf(i));
-  OptionTable table = ListOptions(config, plugins.PluginOptions(), descriptors);
+  return ListOptions(config, plugins.PluginOptions(), descriptors);
+}
+
+OptionTable LiveConfig::ListOwnOptions(const Config& config, const PluginSet& plugins) const {
+  OptionTable table = ListLoadedOptions(config, plugins);
   if (!deps_.options->log_level.empty()) {
     NamedOption& level = *FindOption(&table, "node.log_level");
     level.option.values = {deps_.options->log_level};
@@ -165,8 +170,20 @@ core::LiveOptions LiveConfig::ApplySettings(const core::ClusterSettings& setting
   return KernelOptionsOf(wanted);
 }
 
+void LiveConfig::NoteNextOptions(const std::string& encoded) {
+  std::vector<std::string> edited = ListEditedOptions(CopyState().own, encoded);
+  const std::lock_guard lock(mutex_);
+  if (edited == state_.edited) return;
+  ++view_version_;
+  state_.edited = std::move(edited);
+}
+
 std::string LiveConfig::ViewJson(bool is_for_admin) const {
   MemberSettings state = CopyState();
+  for (const std::string& name : state.edited) {
+    if (std::ranges::count(state.pending_restart, name, &OptionChange::name) == 0)
+      state.pending_restart.push_back({name, "", ""});
+  }
   // The kernel's options are in force before the control thread has recorded them.
   OptionTable wanted = ResolveOptions(state);
   for (size_t i = 0; i < wanted.size(); ++i) {
@@ -252,9 +269,12 @@ core::ReloadResult LiveConfig::ReloadFile() {
   ReloadReport report;
   report.time_ms = ReadWallMs();
   if (const std::optional<OptionTable> file = ReadOwnOptions(&report)) ApplyFile(*file, &report);
+  // A reload does not read the files from which keyway-etcd generates the configuration.
+  const bool has_read_edits = report.errors.empty() && !IsGeneratedByLauncher(deps_.options->config_file);
   {
     const std::lock_guard lock(mutex_);
     ++view_version_;
+    if (has_read_edits) state_.edited.clear();
     state_.last_reload = report;
   }
   return ReportReload(report);

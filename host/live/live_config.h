@@ -63,6 +63,10 @@ class LiveConfig : public core::SettingsHost {
   // [control] Derives the defaults of live options again if the limit has changed. RunPending() applies them.
   void FollowMemoryLimit(uint64_t limit_bytes);
 
+  // [any] Takes the options of the next start from a restart check (edited_options.h). Those that differ from the running
+  // ones are reported as pending. An empty text means that none differs, or that the check could not tell.
+  void NoteNextOptions(const std::string& encoded);
+
   // [any] Returns the field "settings" of the member's report (settings_json.h).
   std::string ViewJson(bool is_for_admin) const;
   // [any] Returns a number that changes whenever that field may have changed.
@@ -98,5 +102,8 @@ class LiveConfig : public core::SettingsHost {
   std::vector<SettingCheck> checks_;
   std::vector<std::function<void(core::ReloadResult)>> reloads_;
 };
+
+// Returns the options of a configuration whose plugins have loaded without errors.
+OptionTable ListLoadedOptions(const Config& config, const PluginSet& plugins);
 
 }  // namespace keyway

@@ -38,6 +38,7 @@ struct MemberSettings {
   OptionTable own;  // From the file and the flags. Options that are not live have the values of the start.
   OptionTable in_force;
   std::vector<OptionChange> pending_restart;
+  std::vector<std::string> edited;  // The options that differ in the file, by the latest restart check.
   std::optional<ReloadReport> last_reload;
 };
 

@@ -28,6 +28,7 @@
 #include "host/system/last_words.h"
 #include "host/system/plugin_libraries.h"
 #include "host/system/plugin_watchdog.h"
+#include "host/live/edited_options.h"
 #include "host/live/identity_gate.h"
 #include "host/live/live_config.h"
 #include "host/data/master_keys.h"
@@ -42,6 +43,7 @@
 #include "host/common/config_file.h"
 #include "host/common/distribution.h"
 #include "host/common/generated_cluster.h"
+#include "host/common/generated_config.h"
 #include "host/common/installation.h"
 #include "host/start/config_checks.h"
 #include "host/start/core_options.h"
@@ -50,6 +52,7 @@
 #include "host/start/path_options.h"
 #include "host/start/readiness.h"
 #include "host/restart/restart_faults.h"
+#include "host/restart/start_setup.h"
 #include "host/start/warnings.h"
 #include "host/start/start_policy.h"
 #include "host/restart/restart_monitor.h"
@@ -134,7 +137,11 @@ class Daemon {
     // After a syntax error there is nothing to load.
     if (!config_.plugins.empty()) plugins.Load(&errors);
     if (!is_offline && errors.empty()) CheckRestoreDirectories(config_, plugins, &errors);
-    if (restart_check) return FinishRestartCheck(*restart_check, config_, plugins, errors, file_error_count);
+    if (restart_check) {
+      if (errors.empty()) std::fputs(EncodeOptions(ListLoadedOptions(config_, plugins)).c_str(), stdout);
+      const int code = FinishRestartCheck(*restart_check, config_, plugins, errors, file_error_count);
+      return std::fflush(stdout) == 0 ? code : kExitNoMemory;  // The output is a file in memory.
+    }
     // A node that starts logs these warnings instead. Beside an error, they explain why a file was not found.
     if (options_.check_only || is_offline || !errors.empty()) PrintWarnings(config_, FindPathWarnings(config_, plugins));
     if (options_.check_only && errors.empty()) ReviewDeployment(config_, plugins, &errors);
@@ -152,6 +159,7 @@ class Daemon {
       signals_.watch_signals(&logger_, 0, [] { _exit(kExitRuntime); }, nullptr);  // It may end anywhere.
       return WorkOffline({&options_, &config_, &plugins, &loader_, &services_, &keys_});
     }
+    ReportStartSetup(options_.config_file, IsGeneratedConfig(config_text), &metrics_);
     restart_monitor_.emplace(RestartProbe(options_, config_, std::move(config_text), plugins), &logger_, &metrics_);
     return RunNode(&plugins);
   }
@@ -340,7 +348,8 @@ class Daemon {
     if (status.ok()) OpenFaultRecord(config_.data_dir, &metrics_);
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
     const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &running.time_keeper, &logger_);
-    if (status.ok()) restart_monitor_->Start(*keys_.table(), (plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0);
+    const bool is_volatile = status.ok() && (plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0;
+    if (status.ok()) restart_monitor_->Start(*keys_.table(), is_volatile, std::bind_front(&LiveConfig::NoteNextOptions, &*live_));
     int code = status.ok() ? WaitForEnd(&node, running.memory, &readiness, swap) : Fail(status);
     restart_monitor_->Stop();
     signals_.end_within(kShutdownLimitS);

@@ -14,11 +14,13 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "host/common/installation.h"
 #include "host/common/restart_check.h"
 #include "host/data/directory_files.h"
 #include "host/data/master_keys.h"
+#include "host/start/config_checks.h"
 #include "host/start/path_options.h"
 #include "host/start/start_policy.h"
 #include "host/system/exit_codes.h"
@@ -70,20 +72,76 @@ std::string FindDirectoryFault(const Config& config, const PluginSet& plugins,
   return changes + ". Check [node] data_dir and the options `dir`. To move the data, stop the member first";
 }
 
+// A plugin's own check cannot see another plugin's files inside an encrypted directory.
+void CheckDataPlugins(const Config& config, const PluginSet& plugins, const RestartCheckRequest& request,
+                      std::vector<ConfigError>* errors) {
+  for (const PluginSection& section : config.plugins) {
+    if (section.kind != "storage" && section.kind != "log") continue;
+    const bool is_store = section.kind == "storage";
+    const std::string& writer = is_store ? request.store_plugin : request.log_plugin;
+    const std::string next = FindPluginId(config, plugins, section.kind);
+    if ((is_store ? request.store_dir : request.log_dir).empty() || writer.empty() || next == writer)
+      continue;
+    errors->push_back(
+        {section.place, absl::StrCat("[", section.kind, "] would use ", next, ", but ", writer,
+                                     " has written its data. Name ", writer, " again",
+                                     is_store ? ", or stop the member and convert the store with "
+                                                "`keywayctl store rewrite`"
+                                              : "")});
+  }
+}
+
+// The running member occupies its own ports, so a new URL with one of those is tested only for its address.
+void CheckNewListeners(const Config& config, const PluginSet& plugins, const RestartCheckRequest& request,
+                       std::vector<ConfigError>* errors) {
+  if (request.listen_urls.empty()) return;  // The member runs a release that does not list them.
+  for (const std::string& url : ListListenUrls(config, plugins)) {
+    const size_t colon = url.rfind(':');
+    if (colon == std::string::npos || std::ranges::count(request.listen_urls, url) != 0) continue;
+    const bool is_own_port = std::ranges::any_of(
+        request.listen_urls, [&](const std::string& own) { return own.ends_with(url.substr(colon)); });
+    const std::string tested = is_own_port ? url.substr(0, colon) + ":0" : url;
+    const absl::Status status = CheckListenUrls({tested});
+    if (status.ok() || (request.has_left_root && absl::IsPermissionDenied(status))) continue;
+    errors->push_back({{}, absl::StrReplaceAll(status.message(), {{tested, url}})});
+  }
+}
+
 }  // namespace
+
+std::string FindPluginId(const Config& config, const PluginSet& plugins, const std::string& kind) {
+  const auto section = std::ranges::find(config.plugins, kind, &PluginSection::kind);
+  if (section == config.plugins.end()) return "";
+  return plugins.DescriptorOf(static_cast<size_t>(section - config.plugins.begin())).id;
+}
+
+std::vector<std::string> ListListenUrls(const Config& config, const PluginSet& plugins) {
+  std::vector<std::string> urls = config.listen_peer_urls;
+  for (const Options& section : plugins.PluginOptions()) {
+    for (const Option& option : section.list) {
+      if (option.key == "listen" || option.key.ends_with("_listen"))
+        urls.insert(urls.end(), option.values.begin(), option.values.end());
+    }
+  }
+  return urls;
+}
 
 std::optional<RestartCheckRequest> RestartCheckRequest::ReadFromEnvironment() {
   std::optional<std::vector<std::string>> words = ReadQuotedWords(kRestartCheckVariable);
   if (!words) return std::nullopt;
-  words->resize(5);
-  return RestartCheckRequest{words->at(0), words->at(1) == "pipe", words->at(2) == "root", words->at(3),
-                             words->at(4)};
+  constexpr size_t kFixedWords = 7;  // The listen URLs follow them.
+  words->resize(std::max(words->size(), kFixedWords));
+  return RestartCheckRequest{words->at(0),           words->at(1) == "pipe",
+                             words->at(2) == "root", words->at(3),
+                             words->at(4),           words->at(5),
+                             words->at(6),           {words->begin() + kFixedWords, words->end()}};
 }
 
 std::string RestartCheckRequest::FormatVariable() const {
   return std::string(kRestartCheckVariable) + "=" +
-         JoinQuotedWords(
-             {key_digest, has_key_from_pipe ? "pipe" : "", has_left_root ? "root" : "", store_dir, log_dir});
+         JoinQuotedWords({key_digest, has_key_from_pipe ? "pipe" : "", has_left_root ? "root" : "", store_dir,
+                          log_dir, store_plugin, log_plugin}) +
+         JoinQuotedWords(listen_urls);
 }
 
 std::string DigestCurrentKey(const kw_keys& keys) {
@@ -105,10 +163,17 @@ std::string FindMasterKeyFault(const Config& config, const RestartCheckRequest& 
     return "";
   if (request.has_left_root && IsAccessDenied(path)) return "";
   KeySource source;
-  if (std::string error = source.ReadFile(path); !error.empty() || request.key_digest.empty()) return error;
+  std::string error = source.ReadFile(path);
+  if (!error.empty() && IsAccessDenied(path))
+    error += ". Correct the owner and the mode of the file and its directory";
+  if (!error.empty() || request.key_digest.empty()) return error;
   const std::span<const kw_slice> keys(source.table()->keys, source.table()->key_count);
   if (std::ranges::count(keys, request.key_digest, DigestKey) != 0) return "";
   return "the master key file " + path + " no longer contains the key of this member's data";
+}
+
+bool IsKeyFaultLoss(const Config& config, const RestartCheckRequest& request) {
+  return !request.key_digest.empty() && !(config.encryption && IsAccessDenied(config.encryption->key_file));
 }
 
 int FinishRestartCheck(const RestartCheckRequest& request, const Config& config, const PluginSet& plugins,
@@ -116,11 +181,15 @@ int FinishRestartCheck(const RestartCheckRequest& request, const Config& config,
   const std::string key_fault = file_error_count == 0 ? FindMasterKeyFault(config, request) : "";
   if (!key_fault.empty()) {
     std::fprintf(stderr, "%s\n", key_fault.c_str());
-    return request.key_digest.empty() ? kExitUsage : kRestartCheckKeyLostCode;
+    return IsKeyFaultLoss(config, request) ? kRestartCheckKeyLostCode : kExitUsage;
   }
-  std::string directory_fault;
+  std::vector<ConfigError> certain;  // Root would get these errors too.
   if (errors.empty()) {
-    directory_fault = FindDirectoryFault(config, plugins, request);
+    if (std::string fault = FindDirectoryFault(config, plugins, request); !fault.empty())
+      certain.push_back({{}, std::move(fault)});
+    if (certain.empty()) CheckDataPlugins(config, plugins, request, &certain);
+    CheckNewListeners(config, plugins, request, &certain);
+    if (!request.has_left_root) CheckObserverDirectories(config, plugins, &certain);
     std::vector<ConfigError> warnings;
     CheckDeployment(config, plugins.ListenClientUrls(), &errors, &warnings);
     CheckStartFiles(config, &errors, &warnings);
@@ -129,7 +198,7 @@ int FinishRestartCheck(const RestartCheckRequest& request, const Config& config,
   }
   // A plugin does not say why it rejects a file, so any of its errors may be one that root would not get.
   if (request.has_left_root && HasDeniedInput(config, plugins)) errors.resize(file_error_count);
-  if (!directory_fault.empty()) errors.push_back({{}, std::move(directory_fault)});
+  errors.insert(errors.end(), certain.begin(), certain.end());
   std::fputs(FormatErrors(config.file, errors).c_str(), stderr);
   return errors.empty() ? kExitOk : kExitUsage;
 }

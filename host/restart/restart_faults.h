@@ -27,7 +27,15 @@ struct RestartCheckRequest {
   bool has_left_root = false;  // The next start is root's too, so it can read files that this process cannot.
   // The absolute paths of the directories in use. Each is empty if it need not outlast a restart.
   std::string store_dir, log_dir;
+  std::string store_plugin, log_plugin;  // The IDs of the plugins that have written those directories.
+  std::vector<std::string> listen_urls;
 };
+
+// Returns the ID of the plugin in the section `kind`.
+std::string FindPluginId(const Config& config, const PluginSet& plugins, const std::string& kind);
+
+// Returns the URLs at which the transport and the API plugins listen.
+std::vector<std::string> ListListenUrls(const Config& config, const PluginSet& plugins);
 
 // Returns the digest of the key that encrypts new data, or an empty string if there is none.
 std::string DigestCurrentKey(const kw_keys& keys);
@@ -38,6 +46,9 @@ bool IsAccessDenied(const std::string& path);
 // Returns why a start would not get the master key, or an empty string. A key command is not run, because it may have side
 // effects or need an operator.
 std::string FindMasterKeyFault(const Config& config, const RestartCheckRequest& request);
+
+// Returns whether that fault means that the key of the data is gone. A file with the wrong owner or mode still has it.
+bool IsKeyFaultLoss(const Config& config, const RestartCheckRequest& request);
 
 // Prints the faults that would stop a start, and returns the exit code. `errors` are those of reading the configuration and
 // of loading the plugins, and the first `file_error_count` of them are the former.

@@ -42,16 +42,24 @@ struct RestartMonitor::Shared {
   Logger* const logger;
   std::atomic<bool> is_stopped{false};
   std::mutex mutex;
-  RestartFault fault;  // Guarded by `mutex`.
+  RestartFault fault;         // Guarded by `mutex`.
+  std::mutex callback_mutex;  // It is held during a call, so that none outlasts Stop().
+  std::function<void(const std::string&)> on_options;
 };
 
 void RestartMonitor::Shared::CheckIfDue() {
   const RestartFault before = CopyFault();
   const auto stamps = probe.StampInputs();
   if (!schedule.IsCheckDue(stamps, !before.reason.empty())) return;
-  const std::optional<RestartFault> found = probe.FindFault();
+  std::string options;
+  const std::optional<RestartFault> found = probe.FindFault(&options);
   // A file that has changed meanwhile may have been half written, and its change causes another check.
-  const bool is_doubtful = found && !found->reason.empty() && probe.StampInputs() != stamps;
+  const bool has_changed = probe.StampInputs() != stamps;
+  if (found && !has_changed) {
+    const std::lock_guard lock(callback_mutex);
+    if (!is_stopped.load()) on_options(options);
+  }
+  const bool is_doubtful = found && !found->reason.empty() && has_changed;
   if (!found || is_doubtful || *found == before || is_stopped.load()) return;
   {
     const std::lock_guard lock(mutex);
@@ -72,7 +80,9 @@ RestartMonitor::RestartMonitor(RestartProbe probe, Logger* logger, MetricsRegist
   });
 }
 
-void RestartMonitor::Start(const kw_keys& keys, bool is_store_volatile) {
+void RestartMonitor::Start(const kw_keys& keys, bool is_store_volatile,
+                           std::function<void(const std::string&)> on_options) {
+  shared_->on_options = std::move(on_options);
   shared_->probe.RecordStart(keys, is_store_volatile);
   std::thread([shared = shared_] {
     pthread_setname_np(pthread_self(), "kw-restart");
@@ -85,7 +95,10 @@ void RestartMonitor::Start(const kw_keys& keys, bool is_store_volatile) {
   }).detach();
 }
 
-void RestartMonitor::Stop() { shared_->is_stopped.store(true); }
+void RestartMonitor::Stop() {
+  const std::lock_guard lock(shared_->callback_mutex);
+  shared_->is_stopped.store(true);
+}
 
 std::string RestartMonitor::DescribeFault() const { return shared_->CopyFault().reason; }
 

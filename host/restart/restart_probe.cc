@@ -74,6 +74,12 @@ std::optional<int> WaitForCheck(pid_t child) {
   return std::nullopt;
 }
 
+std::string ReadCheckOutput(int file, size_t bytes_max) {
+  std::string text(bytes_max, '\0');
+  text.resize(static_cast<size_t>(std::max<ssize_t>(::pread(file, text.data(), text.size(), 0), 0)));
+  return text;
+}
+
 RestartFault MakeFault(std::string reason, bool is_master_key_lost) {
   return {std::move(reason),
           is_master_key_lost ? RestartFault::Cause::kMasterKey : RestartFault::Cause::kConfiguration};
@@ -130,6 +136,17 @@ RestartProbe::RestartProbe(const DaemonOptions& options, const Config& config, s
   }
   std::erase_if(inputs_, [](const std::string& path) { return !CanBeReread(path); });
   inputs_.insert(inputs_.end(), installation_.begin(), installation_.end());
+  start_stamps_ = StampConfiguration();
+  request_.listen_urls = ListListenUrls(config, plugins);
+  request_.store_plugin = FindPluginId(config, plugins, "storage");
+  request_.log_plugin = FindPluginId(config, plugins, "log");
+}
+
+std::vector<RestartSchedule::FileStamp> RestartProbe::StampConfiguration() const {
+  if (is_config_reread_) return {StampFile(config_.file)};
+  std::vector<RestartSchedule::FileStamp> stamps(launcher_inputs_.size());
+  std::ranges::transform(launcher_inputs_, stamps.begin(), StampFile);
+  return stamps;
 }
 
 void RestartProbe::RecordStart(const kw_keys& keys, bool is_store_volatile) {
@@ -166,7 +183,7 @@ bool RestartProbe::IsDeniedAny(const std::vector<std::string>& paths) const {
   return request_.has_left_root && std::ranges::any_of(paths, IsAccessDenied);
 }
 
-std::optional<RestartFault> RestartProbe::FindFault() const {
+std::optional<RestartFault> RestartProbe::FindFault(std::string* options) const {
   if (const std::vector<std::string> lost = ListLostDataKeys(); !lost.empty())
     return RestartFault{"a data key is missing: " + absl::StrJoin(lost, " and "),
                         RestartFault::Cause::kDataKey};
@@ -176,50 +193,53 @@ std::optional<RestartFault> RestartProbe::FindFault() const {
   if (is_config_denied && stamp[0] != 0 && stamp != config_stamp_) return RestartFault{};
   if (IsDeniedAny(installation_)) {
     const std::string reason = FindMasterKeyFault(config_, request_);
-    return MakeFault(reason, !reason.empty() && !request_.key_digest.empty());
+    return MakeFault(reason, !reason.empty() && IsKeyFaultLoss(config_, request_));
   }
   if (launcher_arguments_ && !IsDeniedAny(launcher_inputs_))
-    return RunCheck(launcher_, {"keyway-etcd", "--print-config"}, "");
+    return RunCheck(launcher_, {"keyway-etcd", "--print-config"}, "", options);
   const bool uses_file = is_config_reread_ && !is_config_denied;
   std::vector<std::string> words = {"keywayd", "--check-config", "--config",
                                     uses_file ? config_.file : kStandardInputPath};
   if (!data_dir_flag_.empty()) words.insert(words.end(), {"--data-dir", data_dir_flag_});
-  return RunCheck(program_, words, uses_file ? "" : config_text_);
+  return RunCheck(program_, words, uses_file ? "" : config_text_, options);
 }
 
 std::optional<RestartFault> RestartProbe::RunCheck(const std::string& program,
                                                    const std::vector<std::string>& words,
-                                                   const std::string& input) const {
+                                                   const std::string& input, std::string* options) const {
   const int input_file = ::memfd_create("keyway.toml", MFD_CLOEXEC),
-            error_file = ::memfd_create("errors", MFD_CLOEXEC);
+            error_file = ::memfd_create("errors", MFD_CLOEXEC),
+            output_file = ::memfd_create("options", MFD_CLOEXEC);
   const absl::Cleanup close_files = [=] {
-    for (const int file : {input_file, error_file}) ::close(file);
+    for (const int file : {input_file, error_file, output_file}) ::close(file);
   };
-  if (input_file < 0 || error_file < 0 || !layout::WriteAll(input_file, input)) return std::nullopt;
-  SpawnOptions options = {.program = program,
-                          .variables = {request_.FormatVariable()},
-                          .input = input_file,
-                          .output = SpawnOptions::kNullDevice,
-                          .errors = error_file,
-                          .leads_process_group = true,
-                          .blocked_signals = MakeEmptySignalSet()};
+  if (input_file < 0 || error_file < 0 || output_file < 0 || !layout::WriteAll(input_file, input))
+    return std::nullopt;
+  SpawnOptions spawn = {.program = program,
+                        .variables = {request_.FormatVariable()},
+                        .input = input_file,
+                        .output = output_file,
+                        .errors = error_file,
+                        .leads_process_group = true,
+                        .blocked_signals = MakeEmptySignalSet()};
   if (launcher_arguments_)
-    options.variables.push_back(std::string(kLauncherArgumentsVariable) + "=" +
-                                JoinQuotedWords(*launcher_arguments_));
+    spawn.variables.push_back(std::string(kLauncherArgumentsVariable) + "=" +
+                              JoinQuotedWords(*launcher_arguments_));
   pid_t child = 0;
-  if (const int code = SpawnProcess(words, options, &child); code != 0) {
+  if (const int code = SpawnProcess(words, spawn, &child); code != 0) {
     // A sandbox may forbid new processes, and then only the key can be checked.
     const std::string key_fault = FindMasterKeyFault(config_, request_);
-    if (!key_fault.empty()) return MakeFault(key_fault, !request_.key_digest.empty());
+    if (!key_fault.empty()) return MakeFault(key_fault, IsKeyFaultLoss(config_, request_));
     const bool is_damaged = code == ENOEXEC || (::access(program.c_str(), F_OK) != 0 && errno == ENOENT);
     return RestartFault{is_damaged ? "cannot run " + program + ": " + std::generic_category().message(code)
                                    : ""};
   }
   const std::optional<int> status = WaitForCheck(child);
   if (!status) return std::nullopt;
-  std::string errors(kRestartReasonBytesMax, '\0');
-  errors.resize(
-      static_cast<size_t>(std::max<ssize_t>(::pread(error_file, errors.data(), errors.size(), 0), 0)));
+  if (*status == 0 && StampConfiguration() != start_stamps_)
+    *options = ReadCheckOutput(output_file,
+                               static_cast<size_t>(std::max<off_t>(::lseek(output_file, 0, SEEK_END), 0)));
+  std::string errors = ReadCheckOutput(error_file, kRestartReasonBytesMax);
   absl::StripAsciiWhitespace(&errors);
   return JudgeCheck(*status, program,
                     absl::StrReplaceAll(errors, {{kStandardInputPath, config_.file}, {"\n", "; "}}));

@@ -38,16 +38,19 @@ class RestartProbe {
 
   // Returns the stamps of the files that the start has read.
   [[nodiscard]] std::vector<RestartSchedule::FileStamp> StampInputs() const;
-  // Returns nothing if the check could not finish, for example for lack of memory.
-  [[nodiscard]] std::optional<RestartFault> FindFault() const;
+  // Returns nothing if the check could not finish, for example for lack of memory. If the configuration was edited since the
+  // start and has no fault, `options` receives the options that the check has printed.
+  [[nodiscard]] std::optional<RestartFault> FindFault(std::string* options) const;
 
  private:
   // Returns the paths of the missing data keys of encrypted directories.
   [[nodiscard]] std::vector<std::string> ListLostDataKeys() const;
+  // Returns the stamps of the files from which the next start takes its options.
+  [[nodiscard]] std::vector<RestartSchedule::FileStamp> StampConfiguration() const;
   [[nodiscard]] bool IsDeniedAny(const std::vector<std::string>& paths) const;
   [[nodiscard]] std::optional<RestartFault> RunCheck(const std::string& program,
                                                      const std::vector<std::string>& words,
-                                                     const std::string& input) const;
+                                                     const std::string& input, std::string* options) const;
 
   Config config_;
   std::string config_text_, data_dir_flag_;
@@ -57,6 +60,7 @@ class RestartProbe {
   std::string program_, launcher_;
   std::optional<std::vector<std::string>> launcher_arguments_;
   std::vector<std::string> installation_, launcher_inputs_, inputs_;  // The last list includes the others.
+  std::vector<RestartSchedule::FileStamp> start_stamps_;              // StampConfiguration() at the start.
   std::vector<PluginDirectory> directories_;
   bool was_root_;
   RestartCheckRequest request_;

@@ -1,16 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/start/config_checks.h"
 
+#include <fcntl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <cstdio>
+#include <filesystem>
 #include <span>
 #include <string>
 #include <string_view>
+#include <system_error>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "host/data/data_swap.h"
 #include "host/data/master_keys.h"
 #include "host/start/start_policy.h"
@@ -55,12 +59,36 @@ std::vector<ConfigError> FindDurationWarnings(const Config& config, const Plugin
   return warnings;
 }
 
+void CheckObserverDirectories(const Config& config, const PluginSet& plugins,
+                              std::vector<ConfigError>* faults) {
+  const std::vector<Options> options = plugins.PluginOptions();
+  for (size_t i = 0; i < options.size(); ++i) {
+    const Option* const directory = options[i].Find("dir");
+    if (config.plugins[i].kind != "observer" || directory == nullptr || directory->places.empty()) continue;
+    if (options[i].Text("output") == "syslog") continue;
+    // A missing directory is created in its nearest parent that exists.
+    std::error_code code;
+    std::filesystem::path at = std::filesystem::absolute(options[i].Text("dir"), code);
+    int failure = ENOENT;
+    for (; !code && failure == ENOENT; at = at.parent_path())
+      failure = ::faccessat(AT_FDCWD, at.c_str(), W_OK | X_OK, AT_EACCESS) == 0 ? 0 : errno;
+    if (failure != EACCES && failure != EROFS) continue;
+    faults->push_back(
+        {directory->places.front(),
+         absl::StrCat(config.plugins[i].label, ".dir: user ", ::geteuid(), " cannot create files in ",
+                      options[i].Text("dir"), ": ", std::generic_category().message(failure),
+                      ". Create that directory, and make the service's user its owner")});
+  }
+}
+
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors) {
   std::vector<ConfigError> warnings = FindDurationWarnings(config, plugins);
   warnings.insert(warnings.end(), plugins.warnings().begin(), plugins.warnings().end());
   CheckDeployment(config, plugins.ListenClientUrls(), errors, &warnings);
   CheckMasterKeyFile(config, errors);
   CheckStartFiles(config, errors, &warnings);
+  CheckObserverDirectories(config, plugins,
+                           &warnings);  // The service may run as another user than this check.
   PrintWarnings(config, std::move(warnings));
 }
 

@@ -19,6 +19,10 @@ void CheckRestoreDirectories(const Config& config, const PluginSet& plugins,
 // Returns a warning for each duration that may be meant as months. The plugins must have loaded without errors.
 std::vector<ConfigError> FindDurationWarnings(const Config& config, const PluginSet& plugins);
 
+// Adds a fault for each option `dir` of an observer, such as the audit log, in which this process could not create files.
+void CheckObserverDirectories(const Config& config, const PluginSet& plugins,
+                              std::vector<ConfigError>* faults);
+
 // Adds the errors and prints the warnings that only --check-config looks for.
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors);
 

@@ -157,6 +157,7 @@ struct ConfigReview {
   int exit_code = 0;
   std::string report;       // The errors and warnings, one on each line.
   std::string base_report;  // Those of them that concern a line of the base.
+  std::string output;
   bool has_base_error = false;
 };
 
@@ -166,6 +167,7 @@ ConfigReview ReviewConfig(const Plan& plan, const std::string& path) {
   const ProgramResult result = RunSibling("keywayd", {"--check-config", "--config", path},
                                           CurrentEnvironment(), std::string(kConfigHeader) + plan.toml);
   ConfigReview review;
+  review.output = result.output;
   review.exit_code = result.exit_code < 0 ? 1 : result.exit_code;
   for (std::string line : Split(result.errors, '\n')) {  // PATH:LINE:COLUMN: [warning: ]TEXT
     const int64_t number = line.starts_with(path + ":") ? std::atoll(&line[path.size() + 1]) : 0;
@@ -341,6 +343,7 @@ int Main(int argc, char** argv) {
   if (failure.exit_code != 0) return FailStart(settings, failure);
   if (is_restart_check) {
     const ConfigReview review = ReviewConfig(plan, "/proc/self/fd/0");
+    std::fputs(review.output.c_str(), stdout);
     return CheckRestart(plan, outside.base, data_dir, review.exit_code, review.report);
   }
   if (settings.wants_config) return PrintConfig(settings, plan);

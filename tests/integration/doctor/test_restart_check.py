@@ -2,9 +2,11 @@
 """A member checks that it could start again, however it was started. The fault matrix covers the findings."""
 
 import contextlib
+import json
 import os
 import pathlib
 import shutil
+import socket
 import subprocess
 from collections.abc import Iterator
 from typing import Any
@@ -42,6 +44,15 @@ def list_files(folder: pathlib.Path) -> set[pathlib.Path]:
     return {*folder.glob("*"), *folder.glob("member/*"), *folder.glob("fixtures/*/*")}
 
 
+def read_findings(url: str) -> dict[str, str]:
+    report = run_keywayctl(f"--endpoints={url}", "doctor", "-w", "json", code=None).stdout
+    return {finding["name"]: finding["finding"] for finding in json.loads(report)}
+
+
+def wait_for_finding(url: str, name: str) -> str:
+    return str(wait_until(f"doctor reports {name}", lambda: read_findings(url).get(name), interval=1))
+
+
 @pytest.mark.slow
 def test_the_launcher_checks_its_own_inputs_and_not_the_files_that_it_generates(
     tmp_path: pathlib.Path,
@@ -60,6 +71,20 @@ def test_the_launcher_checks_its_own_inputs_and_not_the_files_that_it_generates(
         base.write_text('[cache]\nbytes = "32MiB"\n')
         member.wait_for("restart_check_passed")
         assert list_files(data) == files
+
+
+@pytest.mark.slow
+def test_an_edit_of_the_base_file_is_pending_even_after_a_reload(tmp_path: pathlib.Path) -> None:
+    base, client = tmp_path / "base.toml", f"http://127.0.0.1:{free_port()}"
+    base.write_text('[cache]\nbytes = "64MiB"\n')
+    with launch(tmp_path, "--base-config=base.toml", f"--listen-client-urls={client}"):
+        base.write_text('[cache]\nbytes = "32MiB"\n')
+
+        pending = wait_for_finding(client, "restart_pending")
+
+        assert pending.endswith("wait for a restart: cache.bytes")
+        run_keywayctl(f"--endpoints={client}", "reload")
+        assert "restart_pending" in read_findings(client)
 
 
 @pytest.mark.release
@@ -152,6 +177,59 @@ def test_other_directories_and_lost_data_keys_are_reported(make_cluster: Any, la
             )
     for node in nodes.values():
         wait_until("the check passes", lambda node=node: "restart_check_passed" in node.log())
+
+
+@pytest.mark.slow
+def test_edits_that_stop_a_start_or_are_not_in_force_are_reported(make_cluster: Any, label: str) -> None:
+    options = {"tls": "0", "encryption": "1", "log_options": SMALL_SEGMENTS}
+    engine, port, live = (make_cluster(1, name=f"{label}-{name}", **options).one for name in "epl")
+
+    def edit(node: Any, old: str, new: str) -> None:
+        assert old in node.config_path.read_text()
+        node.config_path.write_text(node.config_path.read_text().replace(old, new))
+
+    with socket.create_server(("127.0.0.1", 0)) as occupied:
+        url = f"http://127.0.0.1:{occupied.getsockname()[1]}"
+        other = "storage-lmdb" if "rocksdb" in engine.storage else "storage-rocksdb"
+        edit(engine, f"storage-{engine.storage}", other)
+        edit(port, "\nlisten = [", f'\nlisten = ["{url}", ')
+        edit(live, "[node]\n", '[node]\nslow_request = "7s"\n')
+        for node, name, text in [
+            (engine, "cannot_restart", f"would use {other}"),
+            (port, "cannot_restart", f"cannot listen on {url}"),
+            (live, "restart_pending", "node.slow_request"),
+        ]:
+            assert text in wait_for_finding(node.client_url, name)
+
+    run_keywayctl(f"--endpoints={live.client_url}", "reload")
+    assert "restart_pending" not in read_findings(live.client_url)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change its user")
+def test_files_that_the_service_may_not_use_are_no_lost_key(make_cluster: Any, label: str) -> None:
+    options = {"start": False, "tls": "0", "encryption": "1", "log_options": SMALL_SEGMENTS}
+    key, audit = (make_cluster(1, name=f"{label}-{name}", **options).one for name in ("key", "audit"))
+    for node in (key, audit):
+        node.data_dir.mkdir(parents=True)
+        for path in (node.data_dir, node.cluster.master_key_file):
+            os.chown(path, NOBODY, NOBODY)
+        node.wrapper = [
+            "setpriv",
+            f"--reuid={NOBODY}",
+            f"--regid={NOBODY}",
+            "--clear-groups",
+            "--pdeathsig=keep",
+        ]
+        node.start()
+
+    os.chown(key.cluster.master_key_file, 0, 0)
+    key.cluster.master_key_file.chmod(0o600)
+    section = f'\n[[observer]]\nplugin = "audit-file"\ndir = "{audit.directory}/audit"\n'
+    audit.config_path.write_text(audit.config_path.read_text() + section)
+
+    for node, text in [(key, "Correct the owner"), (audit, "cannot create files in")]:
+        assert text in wait_for_finding(node.client_url, "cannot_restart")
 
 
 @pytest.mark.release
