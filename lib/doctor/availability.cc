@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "doctor/rules.h"
+#include "doctor/setup.h"
 #include "doctor/sites.h"
 #include "keyway/migration.h"
 
@@ -103,7 +104,15 @@ bool CheckSilencedBySnapshot(const Survey& survey, const MemberView& silent, Dia
   return false;
 }
 
-void ReportSilentMember(const MemberView& member, bool can_be_removed, Diagnosis* diagnosis) {
+std::string AdviseOnLostMember(const MemberSetup& setup, const MemberView& member) {
+  if (setup.manager == MemberSetup::Manager::kHelm)
+    return "If its volume is permanently lost, delete its claim and its pod. The new pod replaces the member";
+  return "If it is permanently lost, run `keywayctl member remove " + HexId(member.member.id()) +
+         "` and add a new member";
+}
+
+void ReportSilentMember(const Survey& survey, const MemberView& member, bool can_be_removed,
+                        Diagnosis* diagnosis) {
   const etcdserverpb::ResponseHeader& header = member.status.header();
   if (header.member_id() != 0) {
     return diagnosis->Add(
@@ -139,7 +148,8 @@ void ReportSilentMember(const MemberView& member, bool can_be_removed, Diagnosis
         "If clients can reach it, add their URL to --endpoints. Otherwise compare [node] "
         "advertise_client_urls with its address, and check its limits of connections and open files");
   }
-  std::string advice = kHowToStart;
+  const MemberSetup setup = FindSetup(survey, member.name());
+  std::string advice = AdviseToStart(setup, member.name());
   if (member.member.clienturls().empty()) {
     advice.insert(
         0,
@@ -151,8 +161,7 @@ void ReportSilentMember(const MemberView& member, bool can_be_removed, Diagnosis
         "network "
         "to it";
   }
-  advice += can_be_removed ? ". If it is permanently lost, run `keywayctl member remove " +
-                                 HexId(member.member.id()) + "` and add a new member"
+  advice += can_be_removed ? ". " + AdviseOnLostMember(setup, member)
                            : ". Do not remove it: the healthy members are not a majority";
   diagnosis->Add(Cause::kMemberDown, member.name(), "does not answer: " + member.error, advice);
 }
@@ -173,6 +182,17 @@ void ReportNoLeader(const Survey& survey, size_t answering, size_t voters, Diagn
       advice + kRecoveryPage);
 }
 
+// A learner that is joining, as during a replacement, makes the number of voters odd by itself.
+std::string AdviseOnEvenVoters(const Survey& survey) {
+  for (const MemberView& each : survey.members) {
+    const bool is_replica = each.is_standby || each.Count("keyway_is_read_replica") > 0;
+    if (!each.member.islearner() || is_replica) continue;
+    return "Change no member yet: the number becomes odd when the learner " + each.name() +
+           " is promoted. If it is not meant to vote, add or remove a voter";
+  }
+  return "Add or remove a member to get an odd number of voters";
+}
+
 void CheckQuorum(const Survey& survey, Diagnosis* diagnosis) {
   size_t voters = 0, healthy = 0, answering = 0;
   for (const MemberView& each : survey.members) {
@@ -190,7 +210,7 @@ void CheckQuorum(const Survey& survey, Diagnosis* diagnosis) {
     if (CheckSilencedBySnapshot(survey, each, diagnosis) || IsLeaderBehindCut(survey, each)) continue;
     const auto has_broken_link = [&](const MemberView& peer) { return IsSilencedByLink(survey, each, peer); };
     if (std::ranges::none_of(survey.members, has_broken_link))
-      ReportSilentMember(each, 2 * healthy > voters, diagnosis);
+      ReportSilentMember(survey, each, 2 * healthy > voters, diagnosis);
   }
   if (std::ranges::any_of(survey.members, &MemberView::IsFenced) &&
       std::ranges::none_of(survey.members, HasLeader)) {
@@ -202,7 +222,7 @@ void CheckQuorum(const Survey& survey, Diagnosis* diagnosis) {
     diagnosis->Add(Cause::kEvenVoters, "cluster",
                    "has " + std::to_string(voters) + " voters, which tolerate no more failures than " +
                        std::to_string(voters - 1),
-                   "Add or remove a member to get an odd number of voters");
+                   AdviseOnEvenVoters(survey));
   }
 }
 

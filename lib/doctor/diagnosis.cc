@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <utility>
 
+#include "doctor/setup.h"
 #include "doctor/sites.h"
 
 namespace keyway::doctor {
@@ -101,6 +102,11 @@ std::string ExtractCommand(const std::string& advice) {
 
 }  // namespace
 
+std::string Diagnosis::WordAdvice(Cause cause, const std::string& subject, const std::string& advice) const {
+  const bool is_member = std::ranges::count(survey_.members, subject, &MemberView::name) != 0;
+  return AdaptAdvice(FindSetup(survey_, subject), cause, is_member ? subject : "", advice) + ".";
+}
+
 void Diagnosis::Add(Cause cause, const std::string& subject, const std::string& text,
                     const std::string& advice, const std::string& client) {
   keywaypb::Finding finding;
@@ -108,8 +114,8 @@ void Diagnosis::Add(Cause cause, const std::string& subject, const std::string& 
   finding.set_severity(GetKind(cause).severity);
   finding.set_member(subject);
   finding.set_finding(text);
-  finding.set_advice(advice + ".");
-  finding.set_command(ExtractCommand(advice));
+  finding.set_advice(WordAdvice(cause, subject, advice));
+  finding.set_command(ExtractCommand(finding.advice()));
   finding.set_client(client);
   for (const keywaypb::Finding& known : survey_.known_findings) {
     if (known.name() == finding.name() && known.member() == subject) finding.set_since_ms(known.since_ms());
@@ -142,8 +148,8 @@ void Diagnosis::AddUnchecked(std::initializer_list<Promise> promises, const std:
   if (same == entries_.end()) return Add(Cause::kNotChecked, subject, text, advice);
   keywaypb::Finding& finding = same->finding;
   finding.set_finding(finding.finding() + ". It also " + text);
-  if (finding.advice().find(advice) == std::string::npos)
-    finding.set_advice(finding.advice() + " " + advice + ".");
+  const std::string worded = WordAdvice(Cause::kNotChecked, subject, advice);
+  if (finding.advice().find(worded) == std::string::npos) finding.set_advice(finding.advice() + " " + worded);
   finding.set_command(ExtractCommand(finding.advice()));
 }
 

@@ -21,6 +21,7 @@ class Diagnosis {
   explicit Diagnosis(const Survey& survey) : survey_(survey) {}
 
   // `text` continues a sentence that starts with `subject`. `advice` has its commands in backticks, and no final period.
+  // It is written for keyway.toml, and is adapted to the member's setup (setup.h).
   void Add(Cause cause, const std::string& subject, const std::string& text, const std::string& advice,
            const std::string& client = "");
   // Records that the finding with this cause also violates `promise`. Returns false if there is no such finding yet.
@@ -47,6 +48,8 @@ class Diagnosis {
     Promise second_promise = Promise::kNone;
   };
 
+  [[nodiscard]] std::string WordAdvice(Cause cause, const std::string& subject,
+                                       const std::string& advice) const;
   [[nodiscard]] bool Explains(const Entry& cause, const Entry& effect) const;
   // Returns the entry itself unless it is the consequence of another one.
   [[nodiscard]] const Entry& FindRootCause(const Entry& entry) const;

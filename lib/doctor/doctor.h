@@ -89,10 +89,10 @@ struct Survey {
   std::map<std::string, std::string> quota_prefixes;  // Printable, by rule ID. Only root can read them.
 };
 
-// How to start a member and where its log is, with and without systemd.
+// How to start a member whose setup is unknown, and where its log is.
 inline constexpr char kHowToStart[] =
-    "Start it with `systemctl start keyway`, and read `journalctl -u keyway` if it exits. Without systemd, "
-    "run `runuser -u keyway -- keywayd --config /etc/keyway/keyway.toml`, which logs to standard error";
+    "With the packages, start it with `systemctl start keyway`, and read `journalctl -u keyway` if it exits. "
+    "Otherwise start etcd's service, the container or the pod, and read the log there";
 
 // Says what the continuous backup of a member that uploads it lacks.
 std::string DescribeUnsavedChanges(const MemberView& uploader);

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "doctor/rules.h"
+#include "doctor/setup.h"
 #include "doctor/sites.h"
 
 namespace keyway::doctor {
@@ -122,7 +123,8 @@ void CheckEndpoints(const Survey& survey, Diagnosis* diagnosis) {
     if (survey.adoptions.contains(endpoint)) continue;
     diagnosis->Add(Cause::kEndpointUnknown, endpoint,
                    "does not answer, and is not the client URL of any member: " + error,
-                   std::string("Correct --endpoints, unless a node should run there. ").append(kHowToStart));
+                   std::string("Correct --endpoints, unless a node should run there. ")
+                       .append(AdviseToStart(FindSetup(survey, endpoint), "")));
   }
   for (const MemberView& node : survey.outsiders) {
     diagnosis->Add(node.IsFenced() ? Cause::kSiteFenced : Cause::kEndpointUnknown, node.endpoint,

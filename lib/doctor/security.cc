@@ -5,6 +5,7 @@
 #include <cmath>
 #include <ctime>
 #include <map>
+#include <optional>
 #include <string>
 
 #include "doctor/rules.h"
@@ -13,7 +14,8 @@
 namespace keyway::doctor {
 namespace {
 
-constexpr double kCertificateDaysMin = 30;
+// Releases up to 0.7 export no renewal time, so their certificates get the longest notice.
+constexpr double kCertificateNoticeSecondsMax = 30 * 86400;
 constexpr char kEncryptionPage[] = "/usr/share/doc/keyway/operate/encryption.md";
 
 bool IsLoopbackUrl(const std::string& text) {
@@ -33,15 +35,35 @@ double Earliest(const MemberView& member, const std::string& name) {
   return earliest;
 }
 
+std::string FormatTimeLeft(double seconds) {
+  const int64_t minutes = static_cast<int64_t>(seconds / 60), hours = minutes / 60, days = hours / 24;
+  if (days > 0) return std::to_string(days) + (days == 1 ? " day" : " days");
+  return (hours > 0 ? std::to_string(hours) + " h " : "") + std::to_string(minutes % 60) + " min";
+}
+
+// Returns the earliest expiry among the certificates whose renewal is due.
+std::optional<double> FindDueExpiry(const MemberView& member, double now_s) {
+  constexpr char kExpiry[] = "keyway_tls_certificate_expiry_timestamp_seconds";
+  std::optional<double> earliest;
+  for (const std::string& port : member.metrics.ListLabels(kExpiry, "port")) {
+    const double expiry_s = member.Count(kExpiry, {"port", port});
+    const double due_s =
+        member.metrics.Sum("keyway_tls_certificate_renewal_due_timestamp_seconds", {"port", port})
+            .value_or(expiry_s - kCertificateNoticeSecondsMax);
+    if (expiry_s > 0 && due_s <= now_s) earliest = std::min(earliest.value_or(expiry_s), expiry_s);
+  }
+  return earliest;
+}
+
 void CheckCertificates(const MemberView& member, Diagnosis* diagnosis) {
   const double now_s = static_cast<double>(std::time(nullptr));
-  const double days = (Earliest(member, "keyway_tls_certificate_expiry_timestamp_seconds") - now_s) / 86400;
-  if (days < kCertificateDaysMin) {
-    diagnosis->Add(
-        Cause::kCertificateExpiring, member.name(),
-        days < 0 ? "has a certificate that has expired"
-                 : "has a certificate that expires in " + std::to_string(static_cast<int>(days)) + " days",
-        "Replace the certificate files named in [auth]. No restart is needed");
+  if (const std::optional<double> expiry_s = FindDueExpiry(member, now_s)) {
+    diagnosis->Add(Cause::kCertificateExpiring, member.name(),
+                   *expiry_s < now_s
+                       ? "has a certificate that has expired"
+                       : "has a certificate that expires in " + FormatTimeLeft(*expiry_s - now_s),
+                   "Replace the certificate files named in [auth], or check their automatic renewal. No "
+                   "restart is needed");
   }
   if (Earliest(member, "keyway_tls_crl_next_update_timestamp_seconds") < now_s) {
     diagnosis->Add(

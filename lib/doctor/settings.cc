@@ -46,9 +46,11 @@ void CheckMemberConfig(const std::string& name, const keywaypb::MemberConfig& me
         "restart, because an invalid file keeps the member from starting");
   }
   if (!member.pending_restart().empty()) {
-    diagnosis->Add(Cause::kRestartPending, name,
-                   "has changed options that wait for a restart: " + Joined(member.pending_restart(), ", "),
-                   "Restart the member, or undo the changes in its file and reload it");
+    diagnosis->Add(
+        Cause::kRestartPending, name,
+        "has changed options that wait for a restart: " + Joined(member.pending_restart(), ", "),
+        "Restart the member, or undo the changes in its file and reload it. A reload is enough for "
+        "live options");
   }
   if (member.ignores_cluster_settings()) {
     diagnosis->Add(Cause::kSettingsIgnored, name, "ignores the cluster's settings",

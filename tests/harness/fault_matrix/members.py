@@ -23,7 +23,7 @@ from harness.faults import starve
 from harness.recovery import recover
 from harness.store_damage import NEEDLE, flip, put_needle
 
-START = "`systemctl start keyway`"
+START = "`keywayd --config FILE`"
 
 
 @row("member_down")

@@ -20,8 +20,8 @@ def start_with_tls(scene: Scene, size: int) -> Any:
     return scene.start()
 
 
-def install_certificate(node: Any, days: int) -> None:
-    issued = node.cluster.pki.authority.issue("server", ends_s=days * 86400)
+def install_certificate(node: Any, days: int, age_days: int = 0) -> None:
+    issued = node.cluster.pki.authority.issue("server", starts_s=-age_days * 86400, ends_s=days * 86400)
     pki.replace_file(node.tls_dir / "server-key.pem", issued.key.read_text())
     pki.replace_file(node.tls_dir / "server.pem", issued.cert.read_text())
 
@@ -29,10 +29,11 @@ def install_certificate(node: Any, days: int) -> None:
 @row("certificate_expiring")
 def certificate_about_to_expire(scene: Scene) -> Steps:
     node = start_with_tls(scene, 1).one
-    install_certificate(node, days=5)
+    install_certificate(node, days=5, age_days=85)
     finding = yield Expected(node.name, "expires in [45] days")
     scene.expect_advice(finding, "Replace the certificate")
-    install_certificate(node, days=300)
+    assert "server.pem: the certificate expires soon" in node.log()
+    install_certificate(node, days=1)  # A short lifetime is no fault.
 
 
 @row("certificate_rejected")

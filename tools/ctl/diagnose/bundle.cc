@@ -178,8 +178,7 @@ int RunBundle(const Context& context, const Arguments& arguments) {
   tar.Add("members.json", list.dump(2) + "\n");
   if (!tar.WriteTo(path)) return Fail(kError, "cannot create " + path + ": " + std::strerror(errno));
   PrintLine("Wrote " + path + " with the state of " + std::to_string(members.size()) +
-            " members. It contains no logs: attach each member's log (`journalctl -u keyway`) for the time "
-            "of the problem.");
+            " members. It contains no logs: attach each member's log for the time of the problem.");
   return kOk;
 }
 
