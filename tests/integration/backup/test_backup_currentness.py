@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import wait_until
+from harness.cluster import add_member, wait_until
 from harness.ctl import ctl, run_ctl
 from harness.faults import FaultyCluster
 
@@ -43,3 +43,20 @@ def test_a_member_that_is_cut_off_is_the_last_choice(label: str, tmp_path: pathl
         stale.kill()
         exported = run_ctl(current, "export", tmp_path / "stopped.db", "--data-dir", stale.data_dir)
         assert "a stopped member may be behind" in exported.stderr
+
+
+def test_a_learner_is_current_until_it_loses_its_leader(make_cluster: Any, tmp_path: pathlib.Path) -> None:
+    cluster = make_cluster(1, encryption="0")
+    voter = cluster.one
+    learner = add_member(cluster, "learner").start()
+    revision = voter.client.put(b"key", b"").header.revision
+
+    def save(nodes: list[Any]) -> str:
+        return str(run_ctl(nodes, "snapshot", "save", tmp_path / "backup.db").stderr)
+
+    wait_until("a backup without a warning", lambda: not save([learner, voter]))
+    assert json.loads(ctl("snapshot", "status", tmp_path / "backup.db", "-w", "json"))["revision"] == revision
+    wait_until("a backup of the learner alone without a warning", lambda: not save([learner]))
+
+    voter.kill()
+    wait_until("a warning", lambda: "may lack acknowledged writes" in save([learner]))

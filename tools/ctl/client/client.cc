@@ -5,6 +5,8 @@
 
 #include <algorithm>
 #include <future>
+#include <map>
+#include <optional>
 
 #include "cli/etcd_names.h"
 #include "keyway/text_file.hpp"
@@ -51,6 +53,30 @@ std::string WhySilent(const Context& context, const etcdserverpb::Member& member
     why = code == kOk ? "a different member responds at " + url : client.error();
   }
   return (member.name().empty() ? HexId(member.id()) : member.name()) + " (" + why + ")";
+}
+
+constexpr std::chrono::seconds kLearnerWaitMax{2};
+
+// Returns the highest commit index of each cluster at the context's endpoints other than `except`.
+std::map<uint64_t, uint64_t> QueryCommitIndexes(Context context, const std::string& except) {
+  context.dial_timeout = context.command_timeout = kLearnerWaitMax;
+  context.waits_for_start_until = {};
+  std::map<uint64_t, uint64_t> indexes;
+  for (const std::string& endpoint : context.flags.endpoints) {
+    etcdserverpb::StatusResponse status;
+    if (endpoint == except || Client(context, {endpoint}).Call(kStatus, {}, &status) != kOk) continue;
+    uint64_t& index = indexes[status.header().cluster_id()];
+    index = std::max<uint64_t>(index, status.raftindex());
+  }
+  return indexes;
+}
+
+// Returns why the learner may miss entries, or an empty string. The other errors of a status are the cluster's alarms.
+std::string FindLearnerFault(const etcdserverpb::StatusResponse& status) {
+  for (const std::string& error : status.errors()) {
+    if (error.starts_with("etcdserver:")) return error;
+  }
+  return status.leader() == 0 ? "this learner has no leader" : "";
 }
 
 }  // namespace
@@ -212,8 +238,30 @@ int Client::ConfirmCurrent() {
   etcdserverpb::RangeResponse ignored;
   const Deadline deadline = std::min(Timeout(), std::chrono::steady_clock::now() + kWaitMax);
   const int code = CallOnce(kRange.path, request, &ignored, deadline, /*has_alternative=*/true);
+  if (status_.detail() == KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER) return ConfirmLearnerCurrent();
   // A member checks the permission after the quorum has answered.
   return status_.detail() == KW_DETAIL_PERMISSION_DENIED ? kOk : code;
+}
+
+int Client::ConfirmLearnerCurrent() {
+  constexpr std::chrono::milliseconds kApplyPoll{50};
+  const std::map<uint64_t, uint64_t> committed = QueryCommitIndexes(context_, endpoint_);
+  const Deadline deadline = std::chrono::steady_clock::now() + kLearnerWaitMax;
+  std::optional<uint64_t> wanted;
+  while (true) {
+    etcdserverpb::StatusResponse status;
+    const int code = CallOnce(kStatus.path, etcdserverpb::StatusRequest(), &status,
+                              std::chrono::steady_clock::now() + kLearnerWaitMax);
+    if (code != kOk) return code;
+    error_ = FindLearnerFault(status);
+    if (!error_.empty()) return kError;
+    const auto others = committed.find(status.header().cluster_id());
+    if (!wanted) wanted = std::max<uint64_t>(status.raftindex(), others == committed.end() ? 0 : others->second);
+    if (status.raftappliedindex() >= *wanted) return kOk;
+    error_ = "this learner is " + std::to_string(*wanted - status.raftappliedindex()) + " log entries behind";
+    if (std::chrono::steady_clock::now() >= deadline) return kError;
+    if (SleepUntil(std::chrono::steady_clock::now() + kApplyPoll) != kOk) return kInterrupted;
+  }
 }
 
 int Client::PrepareRetry(RetryPolicy* policy, int code) {

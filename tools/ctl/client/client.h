@@ -47,6 +47,8 @@ class Client {
   // Connects and runs `attempt` until it succeeds or `policy` gives up. A failed attempt must Keep() its status.
   int Retry(RetryPolicy* policy, const std::function<int()>& attempt);
   // Proves with a linearizable read that the member has all acknowledged writes. An impaired member fails at once.
+  // A learner serves no such read. It counts as current if it has a leader, is not impaired, and has applied all entries
+  // that it or another of the context's endpoints knows to be committed.
   int ConfirmCurrent();
   // Prepares the next attempt after a failure with exit code `code`. Returns kOk if there is to be one, kInterrupted if
   // WakeAt() ends the pause, and otherwise `code`.
@@ -95,6 +97,7 @@ class Client {
   int CallOnce(const char* path, const google::protobuf::MessageLite& request,
                google::protobuf::MessageLite* response, Deadline deadline, bool has_alternative = false);
   bool HasUntried(const RetryPolicy& policy) const { return policy.failures() + 1 < endpoints_.size(); }
+  int ConfirmLearnerCurrent();
   int ConnectOnce();
   int LogIn(bool has_alternative);
   int KeepInterruption();
