@@ -335,6 +335,33 @@ def test_edits_on_a_member_are_reported_and_discarded_only_on_request(admin):
     assert "1GiB" in (admin.host(1) / "etc/keyway.toml.previous").read_text()
 
 
+def test_a_member_keeps_its_own_store_and_gets_the_shared_settings(admin):
+    admin.check(f"keywayctl cluster init 10.0.0.1; {INSTALL}")
+    store = {"dir": str(admin.host(1) / "converted")}
+    append(admin.host(1) / "etc/keyway.toml", f'[storage]\ndir = "{store["dir"]}"\n')
+    append(admin.folder / "keyway-cluster/shared.toml", "[limits]\ntxn_ops_max = 9\n")
+
+    said = admin.check(f"keywayctl cluster update; {INSTALL}")
+
+    assert "Kept this member's section [storage]" in said and "was edited" not in said
+    assert (read_installed(admin)["storage"], read_installed(admin)["limits"]) == (store, {"txn_ops_max": 9})
+    admin.check(INSTALL.replace(" sh <", " sh -s -- --discard-edits <"))
+    assert read_installed(admin)["storage"] == store
+
+
+def test_an_edited_member_still_gets_its_site(admin):
+    admin.check(f"keywayctl cluster init 10.0.0.1; {INSTALL}")
+    config = admin.host(1) / "etc/keyway.toml"
+    config.write_text(config.read_text().replace("[cluster]\n", "[cluster]\nleader_priority = 3\n"))
+
+    said = admin.check(f"keywayctl cluster add-host 10.0.0.2 --site north --primary-site east; {INSTALL}")
+
+    assert "Updated the site and role" in said and "only on this machine: [cluster] leader_priority" in said
+    cluster = read_installed(admin)["cluster"]
+    assert (cluster["site"], cluster["leader_priority"]) == ("east", 3)
+    assert "Updated the site" not in admin.check(INSTALL)
+
+
 def test_unusable_shared_settings_change_nothing(admin):
     admin.check("keywayctl cluster init a b c")
     shared = admin.folder / "keyway-cluster/shared.toml"

@@ -9,7 +9,8 @@
 #     --replace           Stop another member that this machine runs, and set its data aside.
 #     --discard-edits     Install the shared settings even if keyway.toml was edited on this machine.
 #
-# A later run updates the certificates, the member list and the shared settings. This file contains private keys.
+# A later run updates the certificates, the member list, the site and role, and the shared settings. It never changes the
+# engine or the directory of an existing store. This file contains private keys.
 #
 # The script arrives on the shell's standard input. Only its last line changes the machine, so a transfer that is cut
 # short changes nothing.
@@ -87,6 +88,55 @@ print_with_current_members() {
     }' "$1" "$1"
 }
 
+# Prints the lines of the configuration $1 that give this member its site and role.
+list_roles() {
+  printf '%s\n' "$1" | awk '
+    /^[ \t]*\[/ { in_cluster = /^[ \t]*\[cluster\]/ }
+    in_cluster && /^[ \t]*(read_replica|site|join_only|leader_priority)[ \t]*=/'
+}
+
+# Copies a configuration from the standard input, with the site and role of the shared settings. It drops a line that an
+# earlier script has generated and this one does not, and keeps a line that was added on this machine.
+print_with_current_roles() {
+  ROLES=$(list_roles "$shared_config") OLD=$(list_roles "$(cat "$baseline" 2> /dev/null)") awk '
+    function name_of(line) { sub(/[ \t]*=.*/, "", line); gsub(/[ \t]/, "", line); return line }
+    BEGIN {
+      count = split(ENVIRON["ROLES"], roles, "\n")
+      for (i = 1; i <= count; ++i) wanted[name_of(roles[i])] = roles[i]
+    }
+    /^[ \t]*\[/ { in_cluster = /^[ \t]*\[cluster\]/; if (in_cluster) header = NR }
+    { lines[NR] = $0 }
+    in_cluster && name_of($0) in wanted { lines[NR] = wanted[name_of($0)]; is_present[name_of($0)] = 1; next }
+    in_cluster && /=/ && index("\n" ENVIRON["OLD"] "\n", "\n" $0 "\n") { delete lines[NR] }
+    END {
+      for (at = 1; at <= NR; ++at) {
+        if (at in lines) print lines[at]
+        if (at == header) for (i = 1; i <= count; ++i) if (!(name_of(roles[i]) in is_present)) print roles[i]
+      }
+    }'
+}
+
+# Prints the section [storage] of the configuration $1 if $2 is 1, and the rest if it is 0.
+select_storage() {
+  printf '%s\n' "$1" | awk -v wanted="$2" '/^[ \t]*\[/ { inside = /^[ \t]*\[+storage[].]/ } inside == wanted'
+}
+
+# Prints the engine and the directory that the configuration $1 names, unless they are the defaults.
+name_store() {
+  select_storage "$1" 1 | tr -d " \t\r\"'" | sed 's/#.*//' | grep -E '^(plugin|dir)=' |
+    grep -vxF -e plugin=storage-lmdb -e "dir=$data_dir/storage" | LC_ALL=C sort
+}
+
+# Prints the configuration $1. If it names another store than $current, it gets the section [storage] of $current.
+# Only `keywayctl store rewrite` converts a store, so the member could not start with another one.
+print_with_own_store() {
+  if [ "$(name_store "$1")" = "$(name_store "$current")" ]; then
+    printf '%s\n' "$1"
+  else
+    printf '%s\n\n%s\n' "$(select_storage "$1" 0)" "$(select_storage "$current" 1)"
+  fi
+}
+
 # Prints the configuration $1 for a comparison: each setting after its section, sorted, and without comment lines.
 list_settings() {
   printf '%s\n' "$1" | awk '
@@ -100,7 +150,7 @@ have_same_settings() { [ "$(list_settings "$1")" = "$(list_settings "$2")" ]; }
 
 report_edits() {
   warn "$config was edited, and differs from the shared settings. A replacement machine would get the shared ones."
-  list_settings "$shared_config" > "$config.new"
+  list_settings "$wanted" > "$config.new"
   list_settings "$(cat "$config")" | LC_ALL=C comm -3 - "$config.new" |
     sed 's/^\[/  only on this machine: [/; s/^\t/  only in shared.toml:  /' >&2
   rm "$config.new"
@@ -109,9 +159,9 @@ report_edits() {
 }
 
 update_config() {
-  current=$(print_with_current_members "$config")
-  if [ "$current" != "$(cat "$config")" ]; then
-    if put_config "$current"; then
+  listed=$(print_with_current_members "$config")
+  if [ "$listed" != "$(cat "$config")" ]; then
+    if put_config "$listed"; then
       echo "Updated the member list."
     else
       warn "cannot update [cluster.members] in $config. Edit it by hand, so that it lists these members:
@@ -119,14 +169,26 @@ $members${standbys:+
 Also set this option in [cluster]: $standbys}"
     fi
   fi
-  if have_same_settings "$current" "$shared_config"; then
+  current=$(printf '%s\n' "$listed" | print_with_current_roles)
+  earlier=
+  [ ! -e "$baseline" ] || earlier=$(print_with_current_members "$baseline" | print_with_current_roles)
+  wanted=$(print_with_own_store "$shared_config")
+  [ "$wanted" = "$shared_config" ] ||
+    echo "Kept this member's section [storage], which names another engine or directory than shared.toml."
+  if have_same_settings "$listed" "$wanted"; then
     put "$baseline" "$shared_config"
-  elif [ "$option" = --discard-edits ] ||
-    { [ -e "$baseline" ] && have_same_settings "$current" "$(print_with_current_members "$baseline")"; }; then
-    put_config "$shared_config" || fail "the shared settings were not installed. $invalid_settings_hint"
+  elif [ "$option" = --discard-edits ] || have_same_settings "$current" "$wanted" ||
+    { [ -n "$earlier" ] && have_same_settings "$current" "$(print_with_own_store "$earlier")"; }; then
+    put_config "$wanted" || fail "the shared settings were not installed. $invalid_settings_hint"
     put "$baseline" "$shared_config"
     echo "Updated the settings. To apply them, restart one member at a time: systemctl restart keyway"
   else
+    if [ "$current" != "$listed" ]; then
+      put_config "$current" || fail "the member's site and role were not installed. Correct $config, and run this" \
+        "script again."
+      [ -z "$earlier" ] || put "$baseline" "$earlier"
+      echo "Updated the site and role. To apply them, restart one member at a time: systemctl restart keyway"
+    fi
     report_edits
   fi
 }
