@@ -16,6 +16,7 @@
 #include "cli/flag_values.h"
 #include "keyway/build_info.h"
 #include "output/output.h"
+#include "output/progress.h"
 #include "cli/password.h"
 #include "cli/path_warnings.h"
 #include "cluster/quota.h"
@@ -244,6 +245,7 @@ int Run(const Arguments& words) {
   if (std::find(std::begin(kForms), std::end(kForms), flags->write_out) == std::end(kForms)) {
     return Fail(kBadFeature, "unsupported output format");
   }
+  Progress::SetOutputFormat(flags->write_out);
   SplitUser(flags);
   const int code = command->Execute(arguments);
   if (std::fflush(stdout) == 0 || code != kOk) return code;

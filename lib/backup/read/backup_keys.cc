@@ -26,11 +26,14 @@ BackupKeys::~BackupKeys() = default;
 
 absl::Status BackupKeys::Open(const Query& query) {
   FoundBackup found;
-  absl::Status status =
-      FindBackup({query.from}, query.target, {.s3_endpoint = query.s3_endpoint, .counts_keys = true}, &found);
+  absl::Status status = FindBackup(
+      {query.from}, query.target,
+      {.s3_endpoint = query.s3_endpoint, .on_progress = query.on_progress, .counts_keys = true}, &found);
   if (status.ok()) status = ToStatus(state_->spool.Open(""));
   if (!status.ok()) return status;
+  query.on_progress("", 0, 0);
   found.PrintNotes();
+  query.on_progress("selecting the keys", 0, 0);
   state_->revision = found.state->revision();
   state_->cluster_id = found.GetCluster();
   for (const BackupHistory& branch : found.folder.histories) {

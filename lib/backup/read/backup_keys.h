@@ -19,6 +19,7 @@ class BackupKeys {
     std::string s3_endpoint;
     std::string key, range_end;  // As in a RangeRequest.
     RestoreTarget target;
+    ProgressCallback on_progress = [](std::string_view, uint64_t, uint64_t) {};  // It follows Open().
   };
 
   BackupKeys();

@@ -18,6 +18,7 @@
 #include "backup/read/chain_choice.h"
 #include "backup/read/remote_backup.h"
 #include "host/common/member_summary.h"
+#include "output/progress.h"
 
 namespace keyway::ctl {
 namespace {
@@ -43,6 +44,8 @@ absl::StatusOr<int64_t> RunFolderQuery(const BackupDestination& destination, std
   const pid_t child = ::fork();
   if (child == 0) AnswerFolderQuery(destination, query, ends[1]);
   ::close(ends[1]);
+  Progress progress;
+  progress.Report("reading the backups");
   const int64_t timeout_ms = std::min<int64_t>(timeout / std::chrono::milliseconds(1), INT_MAX);
   pollfd input = {.fd = ends[0], .events = POLLIN};
   const bool has_ended = ::poll(&input, 1, static_cast<int>(timeout_ms)) > 0;

@@ -20,6 +20,7 @@
 #include "offline/master_keys.h"
 #include "offline/member_files.h"
 #include "output/output.h"
+#include "output/progress.h"
 #include "offline/recovery_report.h"
 #include "client/socket.h"
 
@@ -60,7 +61,11 @@ class Recovery {
     return keywayd_.Start(std::move(words));
   }
 
-  std::string ReadUntil(std::string_view end) { return keywayd_.ReadUntil(end, &said_); }
+  std::string ReadUntil(std::string_view end) {
+    Progress progress;
+    progress.Report(end == "ready" ? "checking the store" : "recovering");
+    return keywayd_.ReadUntil(end, &said_);
+  }
   uint64_t Number(const std::string& name) { return std::strtoull(One(name).c_str(), nullptr, 10); }
   uint64_t Id(const std::string& name) { return std::strtoull(One(name).c_str(), nullptr, 16); }
   const std::vector<std::string>& Said(const std::string& name) { return said_[name]; }

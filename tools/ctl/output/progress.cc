@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <utility>
 
+#include "cli/etcd_names.h"
 #include "output/output.h"
 
 namespace keyway::ctl {
@@ -22,6 +23,8 @@ constexpr std::chrono::seconds kEstimateAfter(1);
 constexpr size_t kBarCells = 20;
 constexpr size_t kProgressColumnsMax = 79;  // A line that wraps cannot be erased.
 constexpr std::string_view kEraseLine = "\r\x1b[K";
+
+bool is_output_parsed = false;
 
 }  // namespace
 
@@ -85,8 +88,14 @@ std::string ProgressText::FormatLine(Time now) const {
          " left";
 }
 
+void Progress::SetOutputFormat(std::string_view format) {
+  is_output_parsed = format == "json" || format == "protobuf";
+}
+
 Progress::Progress(ProgressUnit unit)
-    : text_(unit, ::isatty(STDERR_FILENO) == 1, std::chrono::steady_clock::now()) {
+    : is_shown_(!is_output_parsed && !RunsAsEtcdTool()),
+      text_(unit, ::isatty(STDERR_FILENO) == 1, std::chrono::steady_clock::now()) {
+  if (!is_shown_) return;
   // Some commands block signals and wait for them, so the new thread must never receive one.
   sigset_t all;
   sigset_t previous;
@@ -97,6 +106,7 @@ Progress::Progress(ProgressUnit unit)
 }
 
 Progress::~Progress() {
+  if (!is_shown_) return;
   Hide();
   {
     const std::lock_guard lock(mutex_);
@@ -117,7 +127,9 @@ void Progress::Hide() {
 }
 
 ProgressCallback Progress::MakeCallback() {
-  return [this](std::string_view phase, uint64_t done, uint64_t total) { Report(phase, done, total); };
+  return [this](std::string_view phase, uint64_t done, uint64_t total) {
+    phase.empty() ? Hide() : Report(phase, done, total);
+  };
 }
 
 void Progress::PrintUntilStopped() {

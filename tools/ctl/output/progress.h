@@ -54,8 +54,13 @@ class ProgressText {
 
 // Prints a ProgressText from a thread of its own, so that the output continues while the command is blocked. All
 // methods are thread-safe.
+//
+// Scripts parse both output streams of etcd's tools and of JSON commands, so nothing is printed for those.
 class Progress {
  public:
+  // Call it once with the value of --write-out, before the first instance exists.
+  static void SetOutputFormat(std::string_view format);
+
   explicit Progress(ProgressUnit unit = ProgressUnit::kBytes);
   ~Progress();
   Progress(const Progress&) = delete;
@@ -73,6 +78,7 @@ class Progress {
 
   std::mutex mutex_;  // Guards `text_`, `is_stopping_` and the output.
   std::condition_variable stopped_;
+  const bool is_shown_;
   ProgressText text_;
   bool is_stopping_ = false;
   std::thread printer_;

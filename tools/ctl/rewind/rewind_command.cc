@@ -22,6 +22,7 @@
 #include "commands.h"
 #include "keys/past_revision.h"
 #include "offline/master_keys.h"
+#include "output/progress.h"
 #include "output/quoting.h"
 #include "output/show.h"
 #include "rewind/change_writer.h"
@@ -193,6 +194,8 @@ class Rewinder {
     BackupKeys::Query query = {flags_.from, flags_.s3_endpoint, range.key(), range.range_end()};
     query.target.revision = past.revision;
     if (Fault fault = FindHistories(&query.target.histories); fault.code != kOk) return fault;
+    Progress progress;
+    query.on_progress = progress.MakeCallback();
     auto keys = std::make_unique<BackupKeys>();
     // The cluster's own revision for a time is more precise than the time of a scheduled backup.
     const bool has_revision =
@@ -204,6 +207,7 @@ class Rewinder {
       keys = std::make_unique<BackupKeys>();
       status = keys->Open(query);
     }
+    progress.Hide();
     if (!status.ok()) return {kError, MessageOf(status)};
     // If the cluster had already forked by that time, its ancestor's later writes were never part of it.
     const auto limit = std::ranges::find(query.target.histories, keys->history(), &HistoryLimit::id);

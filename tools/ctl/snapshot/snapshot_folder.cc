@@ -149,15 +149,16 @@ void PrintListedFiles(const Context& context, const BackupFolder& folder) {
 }
 
 // Prints the choice that a restore would ask for. That reads backups, so their names must first suggest a choice.
-void WarnOfRivals(BackupFolder* folder) {
+void WarnOfRivals(BackupFolder* folder, Progress* progress) {
   if (folder->histories.size() < 2) return;
   std::vector<const continuous::Branch*> tree;
   for (const BackupHistory& history : folder->histories) tree.push_back(&history);
   if (tree.back()->parent != 0 && ListRivals(tree, *tree.back()).empty()) return;
   folder->PrepareReading().IgnoreError();  // The list then lacks the keys and the origins.
-  const absl::Status status = ChooseChain(folder, {}).status;
-  if (!absl::IsFailedPrecondition(status)) return;
   std::fflush(stdout);
+  const absl::Status status = ChooseChain(folder, {}).status;
+  progress->Hide();
+  if (!absl::IsFailedPrecondition(status)) return;
   std::fprintf(stderr, "Warning: a restore needs a choice, because %s\n",
                EscapeControls(MessageOf(status)).c_str());
 }
@@ -166,10 +167,13 @@ int ListFolder(const Context& context, const std::string& where, const std::stri
                bool only_ranges) {
   // Scripts read the other formats, and expect one file in each item.
   const bool shows_ranges = only_ranges || context.flags.wants_table(true);
+  Progress progress;
+  progress.Report("listing");
   BackupFolder folder;
-  folder.Open(where, {.s3_endpoint = endpoint, .counts_keys = true});
+  folder.Open(where, {.s3_endpoint = endpoint, .on_progress = progress.MakeCallback(), .counts_keys = true});
   const absl::Status status =
       shows_ranges ? folder.FindChains() : ToStatus(folder.source.place->List(&folder.listing));
+  progress.Hide();
   if (!status.ok()) return Fail(kInvalidInput, MessageOf(status));
   if (shows_ranges && folder.chains.empty()) {
     std::fprintf(stderr, "Warning: %s has no backup. Check the path: subfolders are not searched.\n",
@@ -182,25 +186,18 @@ int ListFolder(const Context& context, const std::string& where, const std::stri
   for (const BackupChain& chain : folder.chains) {
     if (!chain.fault.empty()) std::fprintf(stderr, "Warning: %s.\n", ExplainFault(folder, chain).c_str());
   }
-  if (context.flags.wants_table(true)) WarnOfRivals(&folder);
+  if (context.flags.wants_table(true)) WarnOfRivals(&folder, &progress);
   return kOk;
 }
 
-void VerifyChains(BackupFolder* folder) {
-  Progress progress;
-  const auto count_bytes = [](const BackupChain& chain) {
-    uint64_t bytes = chain.segments.base ? chain.segments.base->bytes : 0;
-    for (const continuous::SegmentName& segment : chain.segments.segments) bytes += segment.bytes;
-    return bytes;
-  };
-  uint64_t total_bytes = 0;
-  uint64_t done_bytes = 0;
-  for (const BackupChain& chain : folder->chains) total_bytes += count_bytes(chain);
-  for (BackupChain& chain : folder->chains) {
-    progress.Report("verifying", done_bytes, total_bytes);
-    done_bytes += count_bytes(chain);
-    VerifyChain(folder, &chain);
+// `phase_suffix` names the current chain in the progress, if there are several.
+void VerifyChains(BackupFolder* folder, std::string* phase_suffix) {
+  const size_t count = folder->chains.size();
+  for (size_t i = 0; i < count; ++i) {
+    if (count > 1) *phase_suffix = " chain " + std::to_string(i + 1) + "/" + std::to_string(count);
+    VerifyChain(folder, &folder->chains[i]);
   }
+  phase_suffix->clear();
   // Only their contents tell the histories of manual backups.
   const auto is_manual = [](const BackupChain& chain) { return chain.kind == BackupChain::Kind::kManual; };
   if (std::ranges::all_of(folder->chains, is_manual)) folder->FindHistories();
@@ -239,25 +236,34 @@ int VerifyFiles(const Context& context, const Arguments& files, BackupOptions op
   return kOk;
 }
 
-int VerifyFolder(const Context& context, const std::string& where, const BackupOptions& options,
+int VerifyFolder(const Context& context, const std::string& where, BackupOptions options,
                  const std::string& history) {
   RestoreTarget target;
   const std::string error = history.empty() ? "" : ParseHexId(history, &target.histories.emplace_back().id);
   if (!error.empty()) return Fail(kBadArguments, "--history: " + error);
+  Progress progress;
+  progress.Report("listing");
+  std::string phase_suffix;
+  options.on_progress = [&](std::string_view phase, uint64_t done_bytes, uint64_t total_bytes) {
+    progress.Report(std::string(phase) + phase_suffix, done_bytes, total_bytes);
+  };
   BackupFolder folder;
   folder.Open(where, options);
   absl::Status status = folder.FindChains();
   if (status.ok() && folder.chains.empty())
     status = absl::NotFoundError(where + " has no backup. Check the path");
   if (status.ok()) status = folder.PrepareReading();
+  if (status.ok()) VerifyChains(&folder, &phase_suffix);
+  progress.Hide();
   if (!status.ok()) return Fail(kInvalidInput, MessageOf(status));
-  VerifyChains(&folder);
   PrintRanges(context, folder.chains);
   WarnOfGapsAndDates(folder.chains);
   const std::vector<std::string> problems = ListFolderProblems(folder);
   for (const std::string& problem : problems) Fail(kInvalidInput, problem);
   if (!problems.empty()) return kInvalidInput;
-  if (const ChainChoice newest = ChooseChain(&folder, target); !newest.status.ok())
+  const ChainChoice newest = ChooseChain(&folder, target);
+  progress.Hide();
+  if (!newest.status.ok())
     return Fail(kInvalidInput, "the files are intact, but a restore would stop: " + MessageOf(newest.status));
   if (context.flags.wants_table(true)) PrintLine("All files of these ranges were read, and are intact.");
   return kOk;
