@@ -7,8 +7,8 @@
 #include <cstdint>
 
 #include "host/common/environment.h"
-#include "host/common/generated_config.h"
 #include "host/common/generated_cluster.h"
+#include "host/common/generated_config.h"
 #include "host/common/machine_defaults.h"
 #include "host/common/restart_check.h"
 #include "host/offline/offline.h"

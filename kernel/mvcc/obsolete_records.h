@@ -64,7 +64,8 @@ class ObsoleteRecords {
   void MergeGroups();
 
   std::vector<Group> groups_;
-  Group latest_;  // The records with the highest revision so far. They join `groups_` once no earlier ones can follow.
+  Group
+      latest_;  // The records with the highest revision so far. They join `groups_` once no earlier ones can follow.
   int64_t unknown_until_ = 0;  // It is 0 if all records are counted.
 };
 

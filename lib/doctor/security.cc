@@ -90,12 +90,13 @@ void CheckPeerEncryption(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& each : survey.members) {
     // With both kinds of URL, the findings below name the members that are left.
     if (has_tls != has_plain && each.Count("keyway_tls_peer_exemptions") > 0) {
-      diagnosis->Add(Cause::kPeerUnencrypted, each.name(),
-                     has_tls ? "has no peer certificate, so it talks in clear text although all peer URLs are https://"
-                             : "has a TLS peer port that accepts clear text, because all peer URLs are http://",
-                     std::string(has_tls ? "Give it a peer certificate and an https:// listen URL, and restart it"
-                                         : "Give each member its https:// URL with `keywayctl member update`") +
-                         ". See " + kTlsPage);
+      diagnosis->Add(
+          Cause::kPeerUnencrypted, each.name(),
+          has_tls ? "has no peer certificate, so it talks in clear text although all peer URLs are https://"
+                  : "has a TLS peer port that accepts clear text, because all peer URLs are http://",
+          std::string(has_tls ? "Give it a peer certificate and an https:// listen URL, and restart it"
+                              : "Give each member its https:// URL with `keywayctl member update`") +
+              ". See " + kTlsPage);
       continue;
     }
     for (const std::string& url : each.member.peerurls()) {

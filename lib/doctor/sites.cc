@@ -186,7 +186,8 @@ void CheckBootstrap(const Survey& survey, const std::string& site, Diagnosis* di
       "would bootstrap a second, empty cluster if its members lost their disks: the configuration of " +
           Joined(members, ", ") + " names no member of site " + Joined(unlisted, " or "),
       "If `keywayctl cluster update` writes the members' files, run it and the install scripts. Otherwise "
-      "list the other sites in [cluster] standby_peer_urls. With state = \"new\", that list has no effect, so "
+      "list the other sites in [cluster] standby_peer_urls. With state = \"new\", that list has no effect, "
+      "so "
       "set \"existing\". Then "
       "restart these members one at a time. See /usr/share/doc/keyway/operate/standby-site.md");
 }

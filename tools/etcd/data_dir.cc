@@ -96,7 +96,8 @@ std::string IdentityOf(const std::string& path) {
 std::string FindNewestSetAside(const std::string& data_dir) {
   std::string newest;
   for (int number = 1;; ++number) {
-    const std::string path = data_dir + "/" + std::string(entry_names::kSetAsidePrefix) + std::to_string(number);
+    const std::string path =
+        data_dir + "/" + std::string(entry_names::kSetAsidePrefix) + std::to_string(number);
     if (!Exists(path)) return newest;
     if (Exists(path + "/storage")) newest = path;
   }
@@ -214,11 +215,14 @@ std::string DataDir::CheckContents() const {
   }
   if (!Exists(expected_path) || (is_expected && !IsMemberACopy(path_, expected))) return "";
   if (const std::string aside = FindNewestSetAside(path_); !found.empty() && !aside.empty()) {
-    return path_ + "/member was replaced after the last start, but Keyway keeps its data outside member/. A start "
-           "without member/ has moved the earlier data to " + aside +
-           ". To return to that data, replace the directories of the store and the log by storage/ and log/ from "
-           "there, and delete " + aside + " and " + expected_path + ". To keep the current data, delete only " +
-           expected_path;
+    return path_ +
+           "/member was replaced after the last start, but Keyway keeps its data outside member/. A start "
+           "without member/ has moved the earlier data to " +
+           aside +
+           ". To return to that data, replace the directories of the store and the log by storage/ and log/ "
+           "from "
+           "there, and delete " +
+           aside + " and " + expected_path + ". To keep the current data, delete only " + expected_path;
   }
   return path_ + "/member was " + (found.empty() ? "removed, emptied or made unreadable" : "replaced") +
          " after the last start. Unlike etcd, Keyway keeps its data outside member/, so the old data is "

@@ -251,8 +251,9 @@ TEST(Security, SettingsReachThePlugins) {
   EXPECT_HAS(WithPeerTls({"--peer-client-cert-auth"}), "peer_verification = \"directional\"");
   EXPECT_HAS(WithPeerTls({"--peer-client-cert-auth=false"}), "peer_verification = \"server-only\"");
   EXPECT_HAS(WithPeerTls({"--peer-skip-client-san-verification"}), "peer_name_check = \"outbound\"");
-  EXPECT_HAS(WithPeerTls({"--peer-skip-client-san-verification", "--peer-cert-allowed-hostname=spiffe://a/b"}),
-             "peer_name_check = \"off\"");
+  EXPECT_HAS(
+      WithPeerTls({"--peer-skip-client-san-verification", "--peer-cert-allowed-hostname=spiffe://a/b"}),
+      "peer_name_check = \"off\"");
   EXPECT_HAS(Translate({"--host-whitelist=a"}), "host_names_enforced = true");
   EXPECT_HAS(Translate({"--enable-grpc-gateway=false"}), "json_gateway = false");
   EXPECT_HAS(Translate({"--listen-metrics-urls=https://127.0.0.1:1", "--auto-tls"}),

@@ -120,8 +120,8 @@ void ExploredMember::AppendRaftFingerprint(std::string* out) const {
                pending_configuration_index, removed_since_index, settled_index, transferee, transfer_elapsed,
                send_pending, acknowledge_pending, acknowledge_index, has_told_full, leader_reads,
                confirmed_reads, reads_not_started, read_round, confirmed_round, forwarded_reads,
-               reads_not_forwarded, forward_round, issued, issued_seq, saved_commit,
-               hard_state_seq, durable_seq, held, messages, reads, log_reads, snapshots] = *raft_;
+               reads_not_forwarded, forward_round, issued, issued_seq, saved_commit, hard_state_seq,
+               durable_seq, held, messages, reads, log_reads, snapshots] = *raft_;
   Omit(options, random_state, log_reads, snapshots);  // These are the same after every step.
   Omit(tick, election_elapsed, election_timeout, heartbeat_elapsed, promise_ticks, terms_without_leader,
        transfer_elapsed);  // Timers.
@@ -154,7 +154,8 @@ void ExploredMember::AppendRaftFingerprint(std::string* out) const {
   for (const auto& [round, context, since_tick] : forwarded_reads) encoder.Encode(round, context);
 
   encoder.Encode(send_pending, acknowledge_pending, acknowledge_pending ? acknowledge_index : 0,
-                 has_told_full, messages, reads, issued, saved_commit.index, saved_commit.wanted, own_vote_pending);
+                 has_told_full, messages, reads, issued, saved_commit.index, saved_commit.wanted,
+                 own_vote_pending);
   // A sequence number matters only as the number of writes that must finish before it is durable.
   for (const uint64_t seq : {issued_seq, saved_commit.seq, hard_state_seq, own_vote_seq}) {
     encoder.Encode(seq - std::min(seq, durable_seq));

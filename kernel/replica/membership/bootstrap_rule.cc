@@ -33,8 +33,10 @@ std::optional<std::string> FindOwnObjection(const CoreConfig& config) {
            "(--wal-dir). Then restart this node";
   }
   if (start.misses_store && !start.restores_backup) {
-    return "this node has had data, but the directory of its store is empty, so it does not bootstrap an empty "
-           "cluster. Check [storage] dir, and that its disk is mounted. To start without the data, delete the "
+    return "this node has had data, but the directory of its store is empty, so it does not bootstrap an "
+           "empty "
+           "cluster. Check [storage] dir, and that its disk is mounted. To start without the data, delete "
+           "the "
            "file revision-times in the data directory. Then restart this node";
   }
   // With state = "new", the option has no effect on an initial member.

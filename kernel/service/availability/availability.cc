@@ -72,7 +72,8 @@ bool IsServedLocally(const kw_request& request, const Verb& verb) {
 }
 
 bool IsReport(const kw_request& request) {
-  if (request.kind == KW_REQ_FAILOVER) return AsKind<kw_failover_request>(request).action == KW_FAILOVER_STATUS;
+  if (request.kind == KW_REQ_FAILOVER)
+    return AsKind<kw_failover_request>(request).action == KW_FAILOVER_STATUS;
   return request.kind == KW_REQ_STATUS || request.kind == KW_REQ_MEMBER_LIST ||
          request.kind == KW_REQ_INSPECT_CLUSTER;
 }
@@ -233,7 +234,8 @@ bool Availability::IsConfirmationExpected() const {
     return !is_auth_off_at_leader_;  // Without authentication, there is no access to decide.
   }
   // The log may have a change of users that this member applied before a crash.
-  return raft.applied_index() < raft.commit_index() && !parts_.state->is_partial && parts_.damage->what().empty();
+  return raft.applied_index() < raft.commit_index() && !parts_.state->is_partial &&
+         parts_.damage->what().empty();
 }
 
 bool Availability::WithholdsReports() const {

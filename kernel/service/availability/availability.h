@@ -126,7 +126,7 @@ class Availability {
   bool is_confirmed_ = true;
   bool is_auth_off_at_leader_ = false;
   bool was_behind_leader_ = false;  // By the last heartbeat. The loss of the leader does not reset it.
-  size_t unstored_bytes_ = 0;  // At the last tick.
+  size_t unstored_bytes_ = 0;       // At the last tick.
   uint64_t slowness_ = 0;
   uint64_t impaired_ticks_ = 0;
   uint64_t fsync_since_ms_ = 0;

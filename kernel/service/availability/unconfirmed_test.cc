@@ -30,8 +30,10 @@ class UnconfirmedMemberTest : public testing::Test {
     Run();
   }
   void OpenWatch(uint64_t id) {
-    member_.service.watches.Open(
-        id, {.size = sizeof(kw_watch), .caller = {.kind = KW_CALLER_ANONYMOUS}, .key = ToSlice("k"), .sink = &sink_});
+    member_.service.watches.Open(id, {.size = sizeof(kw_watch),
+                                      .caller = {.kind = KW_CALLER_ANONYMOUS},
+                                      .key = ToSlice("k"),
+                                      .sink = &sink_});
     Run();
   }
   void Run() {

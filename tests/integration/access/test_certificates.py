@@ -443,7 +443,9 @@ def test_doctor_reports_half_a_move_to_peer_tls_and_the_other_half_completes_it(
             for each in cluster:
                 each.client.put(each.name.encode(), node.name.encode())
         for node in cluster:
-            wait_until("no clear text is allowed", lambda node=node: node.metric("keyway_tls_peer_exemptions") == 0)
+            wait_until(
+                "no clear text is allowed", lambda node=node: node.metric("keyway_tls_peer_exemptions") == 0
+            )
 
 
 @pytest.mark.slow

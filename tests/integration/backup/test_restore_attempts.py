@@ -75,7 +75,9 @@ def test_a_refused_restore_does_not_block_the_next(make_cluster, backup):
     assert int(said.split("Cluster ID: ")[1].split()[0], 16) == node.client.status().header.cluster_id
 
 
-def test_a_restore_that_is_killed_during_its_download_keeps_the_member_from_starting_empty(make_cluster, backup):
+def test_a_restore_that_is_killed_during_its_download_keeps_the_member_from_starting_empty(
+    make_cluster, backup
+):
     node = make_cluster(1, start=False, tls="0").one
     restore(node, backup.with_name("missing.db"), code=3)
     assert not node.data_dir.exists()

@@ -212,11 +212,15 @@ def join_as_voter(leader, joiner):
     wait_until("the promotion", lambda: run_keywayctl(*promote, code=None, env={}).returncode == 0)
 
 
-def test_a_member_directory_that_is_moved_back_leads_to_the_data_that_was_set_aside(stopped, member, tmp_path):
+def test_a_member_directory_that_is_moved_back_leads_to_the_data_that_was_set_aside(
+    stopped, member, tmp_path
+):
     data, absent = stopped.data_dir, member("b")
     (data / "member").rename(tmp_path / "member")
     stopped.start(f"--initial-cluster={stopped.entry},{absent.entry}", "--initial-cluster-state=existing")
-    wait_until("the empty node has started", lambda: (data / "removed-1/log").exists() and (data / "log").exists())
+    wait_until(
+        "the empty node has started", lambda: (data / "removed-1/log").exists() and (data / "log").exists()
+    )
     stopped.run.kill()
     shutil.rmtree(data / "member")
     (tmp_path / "member").rename(data / "member")

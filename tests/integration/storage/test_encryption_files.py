@@ -63,7 +63,9 @@ def test_the_plugins_leave_data_alone_that_was_set_aside_on_another_disk(make_no
     before = fingerprint(node.directory / "storage/removed-1")
     assert before
     # A member that joins would get a new store beside that data. This one is alone, and needs a bootstrap without it.
-    moves = [(node.directory / name / "removed-1", node.directory / f"kept-{name}") for name in ("storage", "log")]
+    moves = [
+        (node.directory / name / "removed-1", node.directory / f"kept-{name}") for name in ("storage", "log")
+    ]
     for inside, outside in moves:
         inside.rename(outside)
     assert restart(node) == []

@@ -41,7 +41,8 @@ EarlyRestoreMark::EarlyRestoreMark(const MemberDirectories& directories) {
   if (!CheckOwnerIsIntended(fs::exists(data, code) ? directories.data : data.parent_path()).empty()) return;
   if (::mkdir(data.c_str(), 0700) == 0) {
     created_directory_ = data;
-    if (!GiveToOwnerOf(data.parent_path(), layout::OpenFile(data, O_RDONLY | O_DIRECTORY | O_NOFOLLOW))) return;
+    if (!GiveToOwnerOf(data.parent_path(), layout::OpenFile(data, O_RDONLY | O_DIRECTORY | O_NOFOLLOW)))
+      return;
   }
   const fs::path path = data / restore_request::kMarkName;
   const layout::OpenFile file(path, O_WRONLY | O_CREAT | O_EXCL);

@@ -86,8 +86,9 @@ std::vector<ClusterSide> FindSides(const Context& context, const std::string& fi
   std::vector<SiteView> views = CollectSiteViews(context, first_endpoint, std::move(first));
   // Within an epoch, the operator's endpoints decide whose view is shown.
   std::ranges::stable_sort(views, std::greater(), [](const SiteView& one) {
-    return std::tuple(!one.response.sites().empty(), doctor::GetEpoch(one.response.header().raft_term()), !IsFromFencedMember(one.response),
-                      one.is_given, FindOwnLeader(one.response) != nullptr);
+    return std::tuple(!one.response.sites().empty(), doctor::GetEpoch(one.response.header().raft_term()),
+                      !IsFromFencedMember(one.response), one.is_given,
+                      FindOwnLeader(one.response) != nullptr);
   });
   std::vector<ClusterSide> sides;
   for (const SiteView& one : views) {
