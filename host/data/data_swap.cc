@@ -110,6 +110,8 @@ std::string DataSwap::FinishSetAside() const {
       continue;
     if (fault = MoveEntriesAside(directory.path, name); !fault.empty()) return fault;
   }
+  std::filesystem::remove(data_dir_ + layout::kTimeFileName,
+                          code);  // It would suggest that a store is missing.
   for (const Path& changed : {aside, Path(data_dir_)}) {
     if (fault = SyncFileOrDirectory(changed); !fault.empty()) return fault;
   }

@@ -17,11 +17,11 @@
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
 #include "layout/disk_files.h"
+#include "layout/work_directories.h"
 
 namespace keyway::times {
 namespace {
 
-constexpr char kTimeFileName[] = "/revision-times";
 constexpr std::string_view kTimeFileMagic = "KWTIMES1";
 constexpr size_t kNoteBytes = 24;
 constexpr size_t kTimeFileBytesMax = 8U << 20;
@@ -44,7 +44,7 @@ void EncodeNotes(const std::vector<Note>& notes, std::string* out) {
 
 SavedNotes ReadTimeFile(const std::string& data_dir) {
   std::string bytes;
-  if (data_dir.empty() || !ReadNamedFile(data_dir + kTimeFileName, kTimeFileBytesMax, &bytes).empty())
+  if (data_dir.empty() || !ReadNamedFile(data_dir + layout::kTimeFileName, kTimeFileBytesMax, &bytes).empty())
     return {};
   Reader file(bytes);
   if (file.Raw(kTimeFileMagic.size()) != kTimeFileMagic) return {};
@@ -65,7 +65,7 @@ bool HasRecordedWrite(const std::string& data_dir) {
 }
 
 TimeFileWriter::TimeFileWriter(const std::string& data_dir, TimeKeeper* keeper, Logger* logger)
-    : path_(data_dir + kTimeFileName), keeper_(keeper), logger_(logger) {
+    : path_(data_dir + layout::kTimeFileName), keeper_(keeper), logger_(logger) {
   if (!data_dir.empty())
     thread_ = std::jthread([this](const std::stop_token& stop) { SaveUntilStopped(stop); });
 }

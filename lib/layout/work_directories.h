@@ -14,4 +14,7 @@ inline constexpr char kRewriteSuffix[] = ".rewrite", kRewriteStore[] = "store";
 inline constexpr char kRecoveringSuffix[] = ".recovering", kRecoveredSuffix[] = ".recovered";
 inline constexpr char kRecoveryInfix[] = ".recover";  // Both suffixes start with it.
 
+// This file in DATA_DIR describes the current store, and is deleted when that is set aside. See host/times/time_file.h.
+inline constexpr char kTimeFileName[] = "/revision-times";
+
 }  // namespace keyway::layout

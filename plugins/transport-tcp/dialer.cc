@@ -105,8 +105,7 @@ void Dialer::OnTime(uint64_t now_ns) {
 }
 
 void Dialer::BeginRound() {
-  url_index_ = 0;
-  is_upgraded_ = false;
+  attempts_ = 0;
   addresses_.clear();
   Advance();
 }
@@ -120,10 +119,9 @@ void Dialer::Advance() {
       if (StartAddress(address)) return;
       continue;
     }
-    if (url_index_ >= urls_.size()) return OnRoundFailed(failure_);
-    url_ = urls_[url_index_];
-    is_upgraded_ = !is_upgraded_ && !url_.is_tls && io_->HasOnlyTlsPorts();
-    if (!is_upgraded_) ++url_index_;
+    if (attempts_ / 2 >= urls_.size()) return OnRoundFailed(failure_);
+    url_ = urls_[attempts_++ / 2];
+    if (IsUpgradeAttempt() && (url_.is_tls || !io_->HasOnlyTlsPorts())) continue;
     Address address;
     if (NumericAddress(url_, &address)) {
       addresses_.push_back(address);
@@ -167,7 +165,7 @@ bool Dialer::StartAddress(const Address& address) {
   const int fd = StartConnect(address, io_->dead_after_ms(), &failure_);
   if (fd < 0) return false;
   tls::SessionPtr ssl;
-  if (url_.is_tls || is_upgraded_) {
+  if (url_.is_tls || IsUpgradeAttempt()) {
     ssl = NewTlsSession(&io_->tls_client(), FindCertificateHost(url_), &failure_);
     if (ssl == nullptr) {
       Stream discarded(fd, nullptr);

@@ -60,6 +60,8 @@ class Dialer : public Pollable {  // [io]
 
   void BeginRound();
   void Advance();
+  // The member at an http:// URL may have a TLS port already, so a member that has one tries TLS there before clear text.
+  bool IsUpgradeAttempt() const { return attempts_ % 2 == 1; }
   bool StartAddress(const Address& address);
   void OnConnected();
   void AdvanceTls();
@@ -91,10 +93,8 @@ class Dialer : public Pollable {  // [io]
   std::minstd_rand random_;
 
   // Of the current round.
-  size_t url_index_ = 0;  // The next one.
+  size_t attempts_ = 0;  // Each URL has two. See IsUpgradeAttempt().
   Url url_;
-  // The member at an http:// URL may have a TLS port already, so a member that has one tries TLS there before clear text.
-  bool is_upgraded_ = false;
   std::vector<Address> addresses_;  // Not yet tried, last first.
   uint64_t resolve_ticket_ = 0;
   bool is_inside_resolve_ = false;

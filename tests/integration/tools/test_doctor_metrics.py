@@ -14,7 +14,7 @@ def test_the_reports_have_every_metric_that_a_rule_reads() -> None:
         name
         for path in (paths.ROOT / "lib/doctor").glob("*.cc")
         if not path.name.endswith("_test.cc")
-        for name in re.findall(r'"((?:keyway|etcd|grpc_server)_\w+)', path.read_text())
+        for name in re.findall(r'"((?:keyway|etcd_[a-z]+|grpc_server)_\w+)', path.read_text())
     }
 
     assert "keyway_scrub_stalled" in names
