@@ -279,6 +279,10 @@ class AuthenticationCall final : public ChainedCall {
   bool TakeFailure() {
     const bool is_timeout = result_.code == KW_DEADLINE_EXCEEDED;
     if (is_timeout && may_bypass_directory()) return false;
+    if (!is_login() && result_.code == KW_UNAVAILABLE && link().Has(KW_AUTH_EXTERNAL) &&
+        arguments_.are_rules_current)
+      arguments_.refusals->CountFailure(link().plugin_id,
+                                        false);  // The service that verifies tokens is down.
     if (!is_timeout && (!is_login() || !arguments_.are_rules_current)) return true;
     arguments_.refusals->CountFailure(link().plugin_id, is_timeout);
     LogRefusal(link().plugin_id, absl::StrCat("unavailable: ", result_.text));

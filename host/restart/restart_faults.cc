@@ -98,8 +98,10 @@ void CheckNewListeners(const Config& config, const PluginSet& plugins, const Res
   for (const std::string& url : ListListenUrls(config, plugins)) {
     const size_t colon = url.rfind(':');
     if (colon == std::string::npos || std::ranges::count(request.listen_urls, url) != 0) continue;
-    const bool is_own_port = std::ranges::any_of(
-        request.listen_urls, [&](const std::string& own) { return own.ends_with(url.substr(colon)); });
+    const std::string port = url.substr(colon, url.find('/', colon) - colon);
+    const bool is_own_port = std::ranges::any_of(request.listen_urls, [&](const std::string& own) {
+      return own.ends_with(port) || own.ends_with(port + "/");
+    });
     const std::string tested = is_own_port ? url.substr(0, colon) + ":0" : url;
     const absl::Status status = CheckListenUrls({tested});
     if (status.ok() || (request.has_left_root && absl::IsPermissionDenied(status))) continue;

@@ -80,10 +80,22 @@ void UnblockFatalSignals() {
   SetSignalMask(SIG_UNBLOCK, &fatal, nullptr);
 }
 
+[[gnu::noinline]] void GiveThreadASignalStack() {
+  static const pthread_key_t key = [] {
+    pthread_key_t created = 0;
+    pthread_key_create(&created, [](void* stack) { delete static_cast<SignalStack*>(stack); });
+    return created;
+  }();
+  auto* const stack = new (std::nothrow) SignalStack;
+  if (pthread_setspecific(key, stack) != 0) delete stack;
+}
+
+// This frame must need no cleanup. pthread_exit() and pthread_cancel() unwind it with the system's unwinder, which cannot
+// run the cleanups of an executable that has its own copy of libgcc.
 void* RunThread(void* pointer) {
   const ThreadStart start = *static_cast<ThreadStart*>(pointer);
   delete static_cast<ThreadStart*>(pointer);
-  const SignalStack stack;
+  GiveThreadASignalStack();
   UnblockFatalSignals();
   supervision::SetThreadOwner(start.creator);
   return start.run(start.argument);

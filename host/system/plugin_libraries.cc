@@ -159,7 +159,8 @@ void CopyLibrariesBeingLoaded() {
   // The linker expands $ORIGIN to this text, and does not normalize the result.
   const std::string origin = load->path.substr(0, load->path.rfind('/') + 1);
   for (const Library& library : libraries::ListLibraries()) {
-    if (!library.path.starts_with(origin)) continue;
+    // A distribution keeps its plugins' libraries in bin/../lib, and the system's paths have no such step.
+    if (!library.path.starts_with(origin) && library.path.find("/../lib/") == std::string::npos) continue;
     if (std::ranges::count(load->earlier_libraries, library.begin, &Library::begin) != 0) continue;
     if (library.path == load->path) {
       for (const Manifest& manifest : load->manifests) libraries::RememberRange(library, manifest);

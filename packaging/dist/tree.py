@@ -29,7 +29,7 @@ from spec import Refused
 # Where keywayctl is, which runs PREFIX/share/keyway/dist/build.py; in a build that is a link to the sources.
 PREFIX = pathlib.Path(sys.argv[0]).absolute().parents[3]
 # What `conformance = "quick"` tries: the tests that find most in a few seconds.
-QUICK = ["Plugin.*", "*.KeepsTheContract", "*.BehavesLike*", "Node.*"]
+QUICK = ["Plugin.*", "*.KeepsTheContract", "*.BehavesLike*", "Authenticator.*", "Node.*"]
 # Plugins that cannot start without a library that they load with dlopen(), so that ldd does not list it.
 LOADED_AT_RUN_TIME = {"auth-oidc": "libcurl.so.4", "traces-otlp": "libcurl.so.4", "webhook": "libcurl.so.4"}
 # Bundled plugins that cannot start without files of the members. `plugin check` opens none, so placeholders do.
@@ -133,6 +133,10 @@ def check_plugin(plugin, file, manifest, checks, engines=()):
         )
     unchecked = {f"{plugin.id} in {test['name']}": test["reason"] for test in tests
                  if test["verdict"] == "not checked"}  # fmt: skip
+    if plugin.file and "keyway.authenticator/1" in manifest["provides"]:
+        unchecked[plugin.id] = "its credentials: run `keywayctl plugin test` with --token or --login"
+    if plugin.file and conformance == "quick" and {"keyway.kv-store/1", "keyway.log-store/1"} & set(manifest["provides"]):
+        unchecked[plugin.id] = 'crashes, power cuts and damage need conformance = "full"'
     return f"{conformance}: {sum(test['verdict'] == 'passed' for test in tests)} tests passed", unchecked
 
 

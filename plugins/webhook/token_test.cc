@@ -115,6 +115,11 @@ TEST_F(WebhookTokenTest, ATokenExpiresInTheCache) {
   EXPECT_EQ(Verify("secret", "false").code, KW_UNAUTHENTICATED);
 }
 
+TEST_F(WebhookTokenTest, ALifetimeOfZeroHasEnded) {
+  EXPECT_EQ(Verify("secret", R"({"allow": true, "name": "ada", "lifetime_seconds": 0})").code,
+            KW_UNAUTHENTICATED);
+}
+
 TEST_F(WebhookTokenTest, AnAnswerAfterTheTokensExpiryIsARefusal) {
   const Shown& shown = Show("secret");
   now_ns += kOneSecondNs;

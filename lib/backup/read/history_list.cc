@@ -58,7 +58,9 @@ std::string DescribeHistory(const BackupFolder& folder, const BackupHistory& his
   if (history.cluster != 0) facts.back() += " of cluster " + doctor::HexId(history.cluster);
   if (history.key_count)
     facts.push_back(absl::StrCat(*history.key_count, history.key_count == 1 ? " key" : " keys"));
-  if (history.chain_bytes > kCountedChainBytesMax)
+  // The keys of a large history are not counted, so all histories need a size for a comparison.
+  const auto is_large = [](const BackupHistory& each) { return each.chain_bytes > kCountedChainBytesMax; };
+  if (history.chain_bytes != 0 && std::ranges::any_of(folder.histories, is_large))
     facts.push_back(doctor::ByteSize(history.chain_bytes) + " to restore");
   if (std::string origin = DescribeOrigin(folder, history); !origin.empty())
     facts.push_back(std::move(origin));

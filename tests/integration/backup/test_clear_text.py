@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from harness.cluster import free_port, wait_until
 from harness.ctl import ctl, run_ctl, run_keywayctl
 from harness.encryption import SECRETS, find_secrets, make_stopped_node, read_files, restart, set_mode
 from harness.sites import TwoSites, wait_until_fenced, wait_until_replicated
@@ -57,6 +58,22 @@ def test_an_export_is_encrypted_on_request_and_clear_text_is_announced(
     assert WARNING in run_keywayctl("snapshot", "restore", file, key, "--config", config).stderr
     assert "clear text" not in run_keywayctl("export", tmp_path / "plain.db", "--config", config).stderr
     assert "needs a master key" in ctl("export", tmp_path / "no.db", "--encrypt", "--config", config, code=3)
+
+
+def test_a_port_that_serves_only_grpc_also_announces_clear_text(
+    make_cluster: Any, tmp_path: pathlib.Path
+) -> None:
+    node, _ = make_stopped_node(make_cluster)
+    scheme = node.client_url.partition(":")[0]
+    separated = f'plugin = "api-etcd"\nhttp_listen = ["{scheme}://127.0.0.1:{free_port()}"]'
+    config = node.config().replace('plugin = "api-etcd"', separated)
+    assert "http_listen" in config
+    node.config = lambda: config
+    node.launch()
+    wait_until("the member serves", lambda: node.client.get(b"any"))
+
+    for command in (["export"], ["snapshot", "save"]):
+        assert "in clear text" in run_ctl(node, *command, tmp_path / "out.db").stderr
 
 
 @pytest.mark.slow

@@ -338,6 +338,7 @@ def test_edits_on_a_member_are_reported_and_discarded_only_on_request(admin):
 def test_a_member_keeps_its_own_store_and_gets_the_shared_settings(admin):
     admin.check(f"keywayctl cluster init 10.0.0.1; {INSTALL}")
     store = {"dir": str(admin.host(1) / "converted")}
+    (admin.host(1) / "converted").mkdir()
     append(admin.host(1) / "etc/keyway.toml", f'[storage]\ndir = "{store["dir"]}"\n')
     append(admin.folder / "keyway-cluster/shared.toml", "[limits]\ntxn_ops_max = 9\n")
 
@@ -347,6 +348,11 @@ def test_a_member_keeps_its_own_store_and_gets_the_shared_settings(admin):
     assert (read_installed(admin)["storage"], read_installed(admin)["limits"]) == (store, {"txn_ops_max": 9})
     admin.check(INSTALL.replace(" sh <", " sh -s -- --discard-edits <"))
     assert read_installed(admin)["storage"] == store
+
+    (admin.host(1) / "converted").rmdir()
+    assert "was edited" in admin.check(INSTALL)
+    admin.check(INSTALL.replace(" sh <", " sh -s -- --discard-edits <"))
+    assert "storage" not in read_installed(admin)
 
 
 def test_an_edited_member_still_gets_its_site(admin):

@@ -127,10 +127,19 @@ name_store() {
     grep -vxF -e plugin=storage-lmdb -e "dir=$data_dir/storage" | LC_ALL=C sort
 }
 
-# Prints the configuration $1. If it names another store than $current, it gets the section [storage] of $current.
+# Succeeds unless the store that $current names is missing, or is evidently that of another engine.
+has_own_store() {
+  store_dir=$(name_store "$current" | sed -n 's/^dir=//p')
+  store_dir=${store_dir:-$data_dir/storage}
+  case $store_dir in /*) ;; *) store_dir=$data_dir/$store_dir ;; esac
+  [ -d "$store_dir" ] || return 1
+  ! name_store "$current" | grep -q '^plugin=' || { [ ! -e "$store_dir/data.mdb" ] && [ ! -e "$store_dir/encrypted/data.mdb" ]; }
+}
+
+# Prints the configuration $1. If it names another store than the member has, it gets the section [storage] of $current.
 # Only `keywayctl store rewrite` converts a store, so the member could not start with another one.
 print_with_own_store() {
-  if [ "$(name_store "$1")" = "$(name_store "$current")" ]; then
+  if [ "$(name_store "$1")" = "$(name_store "$current")" ] || ! has_own_store; then
     printf '%s\n' "$1"
   else
     printf '%s\n\n%s\n' "$(select_storage "$1" 0)" "$(select_storage "$current" 1)"

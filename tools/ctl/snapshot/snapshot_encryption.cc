@@ -4,15 +4,18 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
+#include <optional>
 #include <string_view>
 
 #include "backup/read/backup_file.h"
 #include "backup/read/process_keys.h"
 #include "backup/read/remote_backup.h"
+#include "client/client.h"
 #include "client/http_get.h"
 #include "output/json.h"
 #include "output/output.h"
 #include "output/progress.h"
+#include "site/sites.h"
 #include "snapshot/backup_output.h"
 
 namespace keyway::ctl {
@@ -44,18 +47,40 @@ int RunDecrypt(const std::string& from, const std::string& to, const std::string
   return kOk;
 }
 
-}  // namespace
+constexpr char kEncryptionSection[] = "storage.encryption";
 
-bool IsEncryptedMember(const Context& context, const std::string& endpoint) {
-  Context bounded = context;
-  bounded.command_timeout = std::chrono::seconds(5);  // --command-timeout is meant for the download.
+Context LimitTime(Context context) {
+  context.command_timeout = std::chrono::seconds(5);  // --command-timeout is meant for the download.
+  return context;
+}
+
+// Returns nothing if the port has no list of plugins: it belongs to etcd, or serves only gRPC.
+std::optional<bool> FindEncryptionByHttp(const Context& context, const std::string& endpoint) {
   std::string body, ignored;
-  if (HttpGet(bounded, endpoint, "/keyway/plugins", &body, &ignored) != kOk) return false;
+  if (HttpGet(LimitTime(context), endpoint, "/keyway/plugins", &body, &ignored) != kOk) return std::nullopt;
   const Json inventory = Json::parse(body, nullptr, false);
   if (!inventory.is_object() || !inventory.contains("plugins")) return false;
   return std::any_of(inventory["plugins"].begin(), inventory["plugins"].end(), [](const Json& plugin) {
-    return plugin.is_object() && plugin.value("section", Json()) == "storage.encryption";
+    return plugin.is_object() && plugin.value("section", Json()) == kEncryptionSection;
   });
+}
+
+bool FindEncryptionByGrpc(const Context& context, const std::string& endpoint) {
+  const Context bounded = LimitTime(context);
+  keywaypb::InspectClusterResponse cluster;
+  if (Client(bounded, {endpoint}).Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk)
+    return false;
+  return std::ranges::any_of(cluster.members(), [&](const keywaypb::MemberReport& one) {
+    return one.member().id() == cluster.header().member_id() &&
+           std::ranges::count(one.plugins(), kEncryptionSection, &keywaypb::PluginInfo::section) != 0;
+  });
+}
+
+}  // namespace
+
+bool IsEncryptedMember(const Context& context, const std::string& endpoint) {
+  const std::optional<bool> listed = FindEncryptionByHttp(context, endpoint);
+  return listed.has_value() ? *listed : FindEncryptionByGrpc(context, endpoint);
 }
 
 void WarnOfClearText(const std::string& file, const std::string& remedy) {
@@ -83,8 +108,10 @@ void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint) {
 }
 
 std::string CheckClearBackup(const Context& context, const std::string& endpoint) {
-  if (!IsEncryptedMember(context, endpoint)) return "";
-  if (std::string_view(program_invocation_short_name) != "etcdctl") {
+  const std::optional<bool> listed = FindEncryptionByHttp(context, endpoint);
+  if (listed.has_value() ? !*listed : !FindEncryptionByGrpc(context, endpoint)) return "";
+  // Releases up to 0.7 saved from a port that serves only gRPC, so scripts may rely on that.
+  if (listed.has_value() && std::string_view(program_invocation_short_name) != "etcdctl") {
     return endpoint +
            " encrypts its data at rest, and this backup would be in clear text. Nothing was saved. Add "
            "--encryption-key-file FILE to encrypt the backup, or --allow-clear-text to accept a plain file";

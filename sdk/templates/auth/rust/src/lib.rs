@@ -9,7 +9,8 @@
 //! to roles. A token that is not in the file goes to the node's next authenticator.
 //!
 //! The plugin follows the file without a restart. A deleted token stops working within two seconds, also on open
-//! connections. A missing file has no tokens, and a malformed line is logged and skipped. Each member reads its own file, so
+//! connections. A missing file has no tokens, and a malformed line is logged and skipped. Either one stops the next start,
+//! so correct it at once. Each member reads its own file, so
 //! change it on all of them. Tokens never expire, and cross the network in clear text unless the client port has TLS.
 //!
 //! This plugin only identifies the caller. The cluster stores the permissions (`keywayctl user`, `keywayctl
