@@ -110,6 +110,7 @@ class Deployment:
         self.machines = list(self.cluster)
         self.members = self.machines[: choices.choice((1, 1, 3, 3, 3))]
         self.avoided = set()  # The writer leaves these members alone, because they may be another cluster.
+        self.standbys = set()  # The members that wait_for_voters() expects to be standbys instead.
         self.keys = []  # The master keys, newest first. Without any, encryption is off.
         self.key_file = self.directory / "keys"
         self.schedule_directory = self.directory / "scheduled" if choices.random() < 0.6 else None
@@ -165,10 +166,13 @@ class Deployment:
                 with self._writing, contextlib.suppress(grpc.RpcError):
                     nodes = [node for node in self.members if node.alive() and node not in self.avoided]
                     if nodes:
-                        self.model.write(random.choice(nodes))
+                        self._write(random.choice(nodes))
             except Exception as failure:
                 self._failure = failure
                 return
+
+    def _write(self, node):
+        self.model.write(node)
 
     def update_member_lists(self, nodes=None):
         """Writes the current members into the configuration of these nodes, or of all members."""
@@ -226,8 +230,8 @@ class Deployment:
             self.wait("a write succeeds", lambda n=before: self.model.acknowledged_count > n, interval=0.01)
 
     def pause_writes(self, node):
-        """Keeps the writer from the only member until the step ends. No earlier write can apply afterwards."""
-        self.avoided = {node}
+        """Keeps the writer from all members until the step ends. No earlier write can apply afterwards."""
+        self.avoided = set(self.members)
         with self._writing:
             self.wait("a last write succeeds", lambda: self.model.write(node))
 
@@ -240,7 +244,7 @@ class Deployment:
 
     def wait_for_voters(self, nodes):
         """Waits until each of these nodes serves, and knows exactly these nodes as its cluster's voters."""
-        expected = sorted((node.name, False) for node in nodes)
+        expected = sorted((node.name, node in self.standbys) for node in nodes)
 
         def is_complete(node):
             reply = node.client.Cluster.MemberList(rpc.MemberListRequest(linearizable=True), timeout=2)

@@ -8,6 +8,7 @@ import re
 from collections.abc import Collection
 from typing import Any
 
+from harness.ctl import make_connection_flags
 from harness.doctor import MACHINE_FINDINGS, UNSTEADY_FINDINGS, Finding, diagnose
 from harness.stalls import StallMeter
 from operations.deployment import run_ctl
@@ -85,10 +86,9 @@ def is_about_earlier_steps(deployment: Any, finding: Finding) -> bool:
 
 def check_doctor(deployment: Any, down: Collection[Any] = (), faults: Collection[Cause] = ()) -> None:
     """Waits until both agree. `down` are the members that the step holds stopped, and `faults` are further causes."""
-    endpoints = ",".join(node.endpoint for node in deployment.members)
 
     def agrees() -> bool:
-        diagnosis = diagnose(f"--endpoints={endpoints}")
+        diagnosis = diagnose(*make_connection_flags(deployment.members))
         diagnosis.findings = [
             each for each in diagnosis.findings if not is_about_earlier_steps(deployment, each)
         ]
