@@ -12,6 +12,7 @@ import pytest
 from harness import paths, pki
 from harness.client import Client, grpc, rpc
 from harness.cluster import wait_settled, wait_until
+from harness.ctl import run_ctl
 from harness.doctor import wait_for_doctor
 from harness.handmade import alone, configure, issue
 
@@ -442,10 +443,10 @@ def test_doctor_reports_half_a_move_to_peer_tls_and_the_other_half_completes_it(
             update(node)
             for each in cluster:
                 each.client.put(each.name.encode(), node.name.encode())
-        for node in cluster:
-            wait_until(
-                "no clear text is allowed", lambda node=node: node.metric("keyway_tls_peer_exemptions") == 0
-            )
+        wait_until(
+            "doctor finds no clear text",
+            lambda: "peer_unencrypted" not in run_ctl(list(cluster), "doctor", code=1).stdout,
+        )  # It still reports the test's short-lived certificates.
 
 
 @pytest.mark.slow

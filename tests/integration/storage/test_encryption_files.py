@@ -68,6 +68,7 @@ def test_the_plugins_leave_data_alone_that_was_set_aside_on_another_disk(make_no
     ]
     for inside, outside in moves:
         inside.rename(outside)
+    (node.data_dir / "removed-1").rmdir()
     assert restart(node) == []
     assert node.stop() == 0
     for inside, outside in moves:
