@@ -12,8 +12,8 @@ import pytest
 from harness import paths, pki
 from harness.client import Client, grpc, rpc
 from harness.cluster import wait_settled, wait_until
-from harness.ctl import run_ctl
-from harness.doctor import wait_for_doctor
+from harness.ctl import make_connection_flags
+from harness.doctor import diagnose, wait_for_doctor
 from harness.handmade import alone, configure, issue
 
 LOOPBACK = "subjectAltName=IP:127.0.0.1"
@@ -443,10 +443,11 @@ def test_doctor_reports_half_a_move_to_peer_tls_and_the_other_half_completes_it(
             update(node)
             for each in cluster:
                 each.client.put(each.name.encode(), node.name.encode())
+        flags = make_connection_flags(list(cluster))
         wait_until(
             "doctor finds no clear text",
-            lambda: "peer_unencrypted" not in run_ctl(list(cluster), "doctor", code=1).stdout,
-        )  # It still reports the test's short-lived certificates.
+            lambda: all(each["name"] != "peer_unencrypted" for each in diagnose(*flags).findings),
+        )
 
 
 @pytest.mark.slow
