@@ -2,6 +2,7 @@
 """The files that `keywayctl cluster init` writes. tests/docs/test_tls_page.py runs clusters with them."""
 
 import json
+import pathlib
 import shlex
 import shutil
 import tomllib
@@ -350,6 +351,7 @@ def test_a_member_keeps_its_own_store_and_gets_the_shared_settings(admin):
     assert read_installed(admin)["storage"] == store
 
     (admin.host(1) / "converted").rmdir()
+    pathlib.Path(read_installed(admin)["node"]["data_dir"], "storage").mkdir(parents=True, exist_ok=True)
     assert "was edited" in admin.check(INSTALL)
     admin.check(INSTALL.replace(" sh <", " sh -s -- --discard-edits <"))
     assert "storage" not in read_installed(admin)

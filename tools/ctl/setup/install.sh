@@ -127,19 +127,26 @@ name_store() {
     grep -vxF -e plugin=storage-lmdb -e "dir=$data_dir/storage" | LC_ALL=C sort
 }
 
-# Succeeds unless the store that $current names is missing, or is evidently that of another engine.
+# Prints the directory of the store that the configuration $1 names.
+locate_store() {
+  store_dir=$(name_store "$1" | sed -n 's/^dir=//p')
+  case $store_dir in /*) printf '%s\n' "$store_dir" ;; *) printf '%s\n' "$data_dir/${store_dir:-storage}" ;; esac
+}
+
+# Succeeds unless the files show that the member's store is not the one that $current names, but that of the configuration $1.
 has_own_store() {
-  store_dir=$(name_store "$current" | sed -n 's/^dir=//p')
-  store_dir=${store_dir:-$data_dir/storage}
-  case $store_dir in /*) ;; *) store_dir=$data_dir/$store_dir ;; esac
-  [ -d "$store_dir" ] || return 1
-  ! name_store "$current" | grep -q '^plugin=' || { [ ! -e "$store_dir/data.mdb" ] && [ ! -e "$store_dir/encrypted/data.mdb" ]; }
+  own_dir=$(locate_store "$current")
+  if [ ! -d "$own_dir" ]; then
+    [ ! -d "$(locate_store "$1")" ]
+  elif name_store "$current" | grep -q '^plugin='; then
+    [ ! -e "$own_dir/data.mdb" ] && [ ! -e "$own_dir/encrypted/data.mdb" ]
+  fi
 }
 
 # Prints the configuration $1. If it names another store than the member has, it gets the section [storage] of $current.
 # Only `keywayctl store rewrite` converts a store, so the member could not start with another one.
 print_with_own_store() {
-  if [ "$(name_store "$1")" = "$(name_store "$current")" ] || ! has_own_store; then
+  if [ "$(name_store "$1")" = "$(name_store "$current")" ] || ! has_own_store "$1"; then
     printf '%s\n' "$1"
   else
     printf '%s\n\n%s\n' "$(select_storage "$1" 0)" "$(select_storage "$current" 1)"

@@ -62,8 +62,9 @@ std::vector<SiteView> CollectSiteViews(const Context& context, const std::string
           return client->Call(kInspectSites, keywaypb::InspectClusterRequest(), view);
         });
     for (auto& answer : answers) {
+      const uint64_t cluster_id = answer.response.header().cluster_id();  // An empty node has none.
       const bool is_other_cluster =
-          answer.response.header().cluster_id() != views.front().response.header().cluster_id();
+          cluster_id != 0 && cluster_id != views.front().response.header().cluster_id();
       if (answer.code == kOk && (!answer.response.sites().empty() || is_other_cluster))
         add_view(std::move(answer.response), std::ranges::count(given, answer.endpoint) != 0);
     }
