@@ -184,6 +184,7 @@ bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
     return false;
   }
   applied_.index = kIndex;
+  index_.emplace(self_, engine_, members_);
   self_->identity = {members_.cluster_id(), own->id,
                      own->incarnation != 0 ? own->incarnation : self_->random() | 1};
   return true;
@@ -268,6 +269,7 @@ bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {
   if (!CheckSize("key", fields.key, record.size())) return false;
   revision.crc32c = mvcc::SealedChecksum(record);
   digest_.Add(revision);
+  index_->Add(revision, record.view());
   batch_.PutRecord(revision, record);
   last_ = revision;
   if (replay_.has_value()) replay_->NoteKey(fields.key, fields.lease);
@@ -333,7 +335,7 @@ bool StateImport::Finish(std::string* error) {
   for (const auto& [id, member] : members_.members()) Put(kTableMembers, id, EncodeMember(member));
   applied_.members = State::DigestOfMembers(members_);
   applied_.digest = digest_.value() + applied_.members;
-  if (!Write(error) || !WriteLog(error)) return false;
+  if (!Write(error) || !index_->WriteCheckpoint(applied_, error) || !WriteLog(error)) return false;
   batch_.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(self_->identity)));
   batch_.Put(kTableMeta, kMetaBootstrappedWith, SharedBytes::Copy(EncodeFormat(self_->supported_version)));
   PutApplied(applied_, &batch_);

@@ -34,6 +34,7 @@
 #include <utility>
 
 #include "host/offline/etcd_replay.h"
+#include "host/offline/imported_index.h"
 #include "kernel/auth/coding.h"
 #include "kernel/base/coding.h"
 #include "kernel/engine/engine.h"
@@ -97,6 +98,7 @@ class StateImport {
   StateDigest digest_;   // Of all but the members.
   StoreBatch batch_;
   std::optional<EtcdReplay> replay_;  // It exists only for an adopted etcd.
+  std::optional<ImportedIndex> index_;  // It exists from the head on.
   std::string size_error_;            // Why an item that is well-formed was refused.
   bool has_requests_ = false;
   bool is_done_ = false;

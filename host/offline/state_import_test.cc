@@ -264,6 +264,69 @@ TEST_F(StateImportTest, ALoadFailsIfABatchCannotBeMadeDurable) {
   EXPECT_NE(Start(member.get(), &found).find("was interrupted"), std::string::npos);
 }
 
+// Restores 3,000 keys with several versions each, deletes and transactions, which need several checkpoint batches.
+class ImportedIndexTest : public StateImportTest {
+ protected:
+  static constexpr int64_t kLastRevision = 10'000;
+
+  static std::unique_ptr<TestMember> Restore(uint64_t checkpoint_after, int64_t compact_revision,
+                                             uint64_t cluster_version = kClusterVersionNewest) {
+    CoreConfig config;
+    config.name = "a";
+    config.initial_members = {{"a", {"http://a:1"}}};
+    config.index_checkpoint_after = checkpoint_after;
+    config.steps.index_segment_bytes = 128;
+    auto member = std::make_unique<TestMember>(0, config);
+    // The revision was bumped beyond the last record.
+    std::vector<std::string> items = {Head("b", kLastRevision + 50, compact_revision), Item('l', {7, 60, 20})};
+    PutVarint(&items.front(), cluster_version);
+    for (int64_t revision = 2; revision <= kLastRevision; ++revision) {
+      items.push_back(Version("key" + std::to_string(revision * 7 % 3000), revision));
+      if (revision % 5 != 0) continue;
+      items.push_back(Item('t', {static_cast<uint64_t>(revision), 1}, "key" + std::to_string((revision - 1) * 7 % 3000)));
+    }
+    items.emplace_back("e");
+    EXPECT_EQ(Import(member.get(), items), "");
+    return member;
+  }
+  static std::string EncodeIndex(const State& state) {
+    mvcc::SegmentEncoder encoder(state.mvcc->index(), {});
+    EXPECT_TRUE(encoder.AppendThrough({.is_last = true}, size_t{1} << 30));
+    return encoder.bytes();
+  }
+};
+
+TEST_F(ImportedIndexTest, TheFirstStartReadsNoRecordAndGetsTheStateOfAScan) {
+  for (const int64_t compact_revision : {int64_t{0}, int64_t{5000}, kLastRevision + 50}) {
+    SCOPED_TRACE(compact_revision);
+    const std::unique_ptr<TestMember> indexed = Restore(100, compact_revision), scanned = Restore(0, compact_revision);
+    EXPECT_EQ(indexed->store.tables[kTableRevisions], scanned->store.tables[kTableRevisions]);
+    indexed->store.tables[kTableRevisions].clear();  // A start that read them would report damage.
+    Recovered loaded, read;
+
+    ASSERT_EQ(Start(indexed.get(), &loaded), "");
+    ASSERT_EQ(Start(scanned.get(), &read), "");
+
+    EXPECT_EQ(loaded.index_checkpoint.status, FoundIndexCheckpoint::Status::kLoaded);
+    EXPECT_EQ(read.index_checkpoint.status, FoundIndexCheckpoint::Status::kAbsent);
+    EXPECT_EQ(loaded.damage + read.damage, "");
+    EXPECT_EQ(indexed->state.digest(), scanned->state.digest());
+    EXPECT_EQ(indexed->state.mvcc->BoundRecords(), scanned->state.mvcc->BoundRecords());
+    // The records that the backup's compaction has left are still known, so the member deletes them.
+    StateDigest compacted;
+    scanned->state.mvcc->DropCompacted(compact_revision, [&compacted](std::span<const mvcc::Revision> dropped) {
+      for (const mvcc::Revision revision : dropped) compacted.Add(revision);
+    });
+    EXPECT_EQ(loaded.index_checkpoint.compacted_digest, compacted.value());
+    EXPECT_EQ(EncodeIndex(indexed->state), EncodeIndex(scanned->state));
+  }
+}
+
+TEST_F(ImportedIndexTest, ASmallStoreAndAnOldClusterVersionGetNoCheckpoint) {
+  EXPECT_TRUE(Restore(10 * kLastRevision, 0)->store.tables[kTableIndex].empty());
+  EXPECT_TRUE(Restore(100, 0, kFeatureIndexCheckpoints.cluster_version - 1)->store.tables[kTableIndex].empty());
+}
+
 TEST_F(StateImportTest, RefusesWhatTheStateCouldNotHold) {
   const std::string head = Head("b", 9, 4);
   for (const std::vector<std::string>& items : std::vector<std::vector<std::string>>{

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
+#include "kernel/replica/store/record_sizes.h"
 
 namespace keyway::core {
 namespace {
@@ -13,15 +14,6 @@ constexpr uint64_t kWriteAfterMs = 1000;  // At the latest, when there is anythi
 // A compaction must end before the next one arrives, which would void the members' consistency check.
 constexpr uint64_t kCompactionOverdueNs = 20'000'000'000;
 constexpr uint64_t kCompactedKeyNs = 500;  // An estimate, because a turn has no clock.
-
-// Adds the item kMetaRecordSizes to a batch that reaches `applied`.
-void PutRecordSizes(const Applied& applied, mvcc::Mvcc* mvcc, StoreBatch* batch) {
-  if (applied.compacted) mvcc->obsolete().OnCompacted(applied.compact_revision);
-  const std::optional<mvcc::RecordTotals> bound = mvcc->BoundRecords();
-  if (!bound.has_value()) return;
-  const RecordSizes sizes{applied.digest, bound->count, bound->bytes, mvcc->obsolete().Encode()};
-  batch->Put(kTableMeta, kMetaRecordSizes, SharedBytes::Copy(EncodeRecordSizes(sizes)));
-}
 
 }  // namespace
 
