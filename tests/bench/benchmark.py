@@ -26,6 +26,7 @@ from harness import paths, peers
 
 NODES_MIN, NODES_MAX = 10, ANCHORS[-1][0]
 MEGABYTES_MIN = 10
+VALUE_BYTES_MIN, VALUE_BYTES_MAX = 100, 1_000_000
 TASK_SELECTORS = [f"{name}/{task}" for name, group in GROUPS.items() for task in group.tasks]
 
 
@@ -51,6 +52,11 @@ def find_task_option_error(arguments: argparse.Namespace) -> str | None:
         return f"--megabytes must be at least {MEGABYTES_MIN}"
     if arguments.megabytes and not groups:
         return "--megabytes applies to none of the groups in --only"
+    if arguments.value_bytes is not None:
+        if not VALUE_BYTES_MIN <= arguments.value_bytes <= VALUE_BYTES_MAX:
+            return f"--value-bytes must be between {VALUE_BYTES_MIN} and {VALUE_BYTES_MAX}"
+        if "light" not in arguments.traffic or not any("light" in group.traffic for group in groups):
+            return "--value-bytes applies only to tasks beside light traffic"
     if arguments.traffic != TRAFFIC and not any(
         set(group.traffic) & set(arguments.traffic) for group in groups
     ):
@@ -80,6 +86,7 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
     )
     add("--nodes", type=int, metavar="N", help="run the Kubernetes workloads with this many nodes")
     add("--megabytes", type=int, metavar="N", help="run an operator's tasks on a store of this size")
+    add("--value-bytes", type=int, metavar="N", help="fill the store of light traffic with values of this size")
     add(
         "--traffic",
         nargs="+",
@@ -191,7 +198,7 @@ def measure_group(name: str, results: Results, arguments: argparse.Namespace) ->
     """Replaces the samples that it repeats. Returns the errors, and the failures of Keyway."""
     group, problems = GROUPS[name], []
     for parameters in group.list_runs(
-        arguments.quick, arguments.nodes, arguments.megabytes, arguments.traffic
+        arguments.quick, arguments.nodes, arguments.megabytes, arguments.traffic, arguments.value_bytes
     ):
         for server in choose_servers(name, arguments.servers):
             if group.tasks:

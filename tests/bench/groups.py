@@ -9,6 +9,7 @@ from api_server import measure_api_server
 from cluster_loads import measure_latency, measure_slow_follower, measure_write_cost
 from gray_failures import measure_faults
 from kubernetes_workload import Workload, measure_workload
+from light_traffic import VALUE_BYTES
 from operator_tasks import TASKS, measure_tasks
 from quiet_cluster import measure_quiet_cluster
 from results import Figures, TaskResult
@@ -46,16 +47,20 @@ class Group:
         return chosen
 
     def list_runs(
-        self, is_quick: bool, nodes: int | None, megabytes: int | None, traffic: Sequence[str]
+        self,
+        is_quick: bool,
+        nodes: int | None,
+        megabytes: int | None,
+        traffic: Sequence[str],
+        value_bytes: int | None = None,
     ) -> list[dict[str, int]]:
         """Returns the parameters for each selected kind of traffic. Light traffic has no nodes."""
         chosen = self.choose_parameters(is_quick, nodes)
         if not self.tasks:
             return [chosen]
         chosen["megabytes"] = megabytes or chosen["megabytes"]
-        return [
-            chosen | ({"nodes": 0} if kind == "light" else {}) for kind in self.traffic if kind in traffic
-        ]
+        light = {"nodes": 0} | ({} if value_bytes in (None, VALUE_BYTES) else {"value_bytes": value_bytes})
+        return [chosen | (light if kind == "light" else {}) for kind in self.traffic if kind in traffic]
 
 
 QUICK_WORKLOAD = {"nodes": 100, "seconds": 2}

@@ -4,6 +4,7 @@
 import collections
 import concurrent.futures
 import dataclasses
+import io
 import itertools
 import os
 import threading
@@ -18,22 +19,24 @@ from harness.cluster import Node, wait_until
 VALUE_BYTES = 10_000
 VALUES_PER_MEGABYTE = 1_000_000 // VALUE_BYTES
 # Both servers keep 5,000 log entries, which etcd holds in memory. Large transactions would inflate its heap.
-VALUES_PER_TRANSACTION = 5
+TRANSACTION_BYTES = 50_000
+VALUES_PER_TRANSACTION_MAX = 128
 FILL_THREADS = 16
 PUTS_PER_SECOND = 90
 PUT_TIMEOUT_S = 120
 
 
-def write_values(node: Node, prefix: bytes, count: int) -> int:
+def write_values(node: Node, prefix: bytes, count: int, value_bytes: int = VALUE_BYTES) -> int:
     """Writes incompressible values, which keyway-loadgen cannot do. Returns the store's revision."""
-    service, firsts = node.client.KV, itertools.count(0, VALUES_PER_TRANSACTION)
+    step = min(max(1, TRANSACTION_BYTES // value_bytes), VALUES_PER_TRANSACTION_MAX)
+    service, firsts = node.client.KV, itertools.count(0, step)
 
     def write_batches() -> None:
         while (first := next(firsts)) < count:
-            request = rpc.TxnRequest()
-            for number in range(first, min(count, first + VALUES_PER_TRANSACTION)):
+            request, values = rpc.TxnRequest(), io.BytesIO(os.urandom(step * value_bytes))
+            for number in range(first, min(count, first + step)):
                 put = request.success.add().request_put
-                put.key, put.value = b"%s%010d" % (prefix, number), os.urandom(VALUE_BYTES)
+                put.key, put.value = b"%s%010d" % (prefix, number), values.read(value_bytes)
             # A disk stall can make etcd time out. The transaction is then repeated.
             wait_until("a write of the fill", lambda request=request: service.Txn(request, timeout=60))
 
@@ -69,23 +72,24 @@ class LightTraffic:
     new puts wait for it.
     """
 
-    def __init__(self, node: Node, megabytes: int) -> None:
+    def __init__(self, node: Node, megabytes: int, value_bytes: int = VALUE_BYTES) -> None:
         self.node = node
-        self.values = megabytes * VALUES_PER_MEGABYTE
+        self.value_bytes = value_bytes
+        self.values = megabytes * 10**6 // value_bytes
         self.channel = open_channel(node.endpoint, node.cluster.client_files)
         self.puts: list[Put] = []
         self.is_over = threading.Event()
         self.sender = threading.Thread(target=self.send_until_over)
 
     def fill(self) -> None:
-        write_values(self.node, b"values/", self.values)
+        write_values(self.node, b"values/", self.values, self.value_bytes)
 
     def start(self) -> None:
         self.sender.start()
 
     def make_history(self) -> int:
         """Overwrites a quarter of the values. Returns the revision at which a compaction discards the old ones."""
-        return write_values(self.node, b"values/", self.values // 4)
+        return write_values(self.node, b"values/", self.values // 4, self.value_bytes)
 
     def send_until_over(self) -> None:
         method = self.channel.unary_unary("/etcdserverpb.KV/Put")

@@ -14,7 +14,7 @@ import backup_tasks
 import member_tasks
 from first_read import wait_for_first_read
 from kubernetes_traffic import KubernetesTraffic
-from light_traffic import VALUES_PER_MEGABYTE, LightTraffic, write_values
+from light_traffic import VALUE_BYTES, VALUES_PER_MEGABYTE, LightTraffic, write_values
 from operated_store import OperatedStore, Traffic
 from results import Figures, TaskResult
 from servers import RUN_ERRORS, make_cluster
@@ -100,7 +100,9 @@ class ClusterTask:
 STORE_TASKS = {
     "api-servers": Task("Restart all API servers", measure_api_servers, needs_kubernetes=True),
     "backup": Task("Backup", backup_tasks.measure_backup),
+    "copy": Task("Plain copy", backup_tasks.measure_copy),
     "restore": Task("Restore", backup_tasks.measure_restore),
+    "encrypted-restore": Task("Encrypted restore", backup_tasks.measure_encrypted_restore, is_in_etcd=False),
     "hash": Task("Hash", measure_hash),
     "new-member": Task("New member", member_tasks.measure_new_member),
     "returning-member": Task("Returning member", member_tasks.measure_returning_member, reuses_learner=True),
@@ -162,12 +164,16 @@ def make_operated_cluster(server: str, tasks: Sequence[str], megabytes: int, has
     return cluster
 
 
-def run_store_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: int) -> Iterator[TaskResult]:
+def run_store_tasks(
+    server: str, tasks: Sequence[str], megabytes: int, nodes: int, value_bytes: int
+) -> Iterator[TaskResult]:
     """Fills one store for all tasks. The traffic is light if `nodes` is 0, and otherwise Kubernetes' with TLS."""
     with make_operated_cluster(server, tasks, megabytes, has_tls=nodes > 0) as cluster:
         member = cluster.start().one
         traffic: Traffic = (
-            KubernetesTraffic(member, megabytes, nodes) if nodes else LightTraffic(member, megabytes)
+            KubernetesTraffic(member, megabytes, nodes)
+            if nodes
+            else LightTraffic(member, megabytes, value_bytes)
         )
         store = OperatedStore(server, cluster, traffic, megabytes)
         try:
@@ -187,9 +193,11 @@ def run_store_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: in
             store.delete_backup()
 
 
-def measure_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: int) -> Iterator[TaskResult]:
+def measure_tasks(
+    server: str, tasks: Sequence[str], megabytes: int, nodes: int, value_bytes: int = VALUE_BYTES
+) -> Iterator[TaskResult]:
     """A task with its own cluster runs when the shared store is deleted, which saves disk space."""
     tasks = [name for name in tasks if TASKS[name].applies_to(server, nodes)]
     if store_tasks := [name for name in tasks if name in STORE_TASKS]:
-        yield from run_store_tasks(server, store_tasks, megabytes, nodes)
+        yield from run_store_tasks(server, store_tasks, megabytes, nodes, value_bytes)
     yield from (run_cluster_task(name, megabytes) for name in tasks if name in CLUSTER_TASKS)

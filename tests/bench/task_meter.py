@@ -121,7 +121,10 @@ class TaskMeter:
 def read_heap_mib(process: subprocess.Popen[bytes] | None) -> float:
     if process is not None and process.returncode is None:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            return machine.read_heap_mib(process.pid)
+            # A restore runs keywayd as a child of keywayctl.
+            children = pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children")
+            pids = [process.pid, *map(int, children.read_text().split() if children.exists() else ())]
+            return sum(map(machine.read_heap_mib, pids))
     return 0
 
 

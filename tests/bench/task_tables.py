@@ -2,6 +2,7 @@
 """Formats the results of an operator's tasks as Markdown, with one table for each size and kind of traffic."""
 
 import collections
+import statistics
 from collections.abc import Sequence
 
 from operator_tasks import TASKS
@@ -14,6 +15,7 @@ from tables import (
     format_ratio,
     format_table,
     join_paragraphs,
+    list_values,
 )
 
 SERVERS = {"keyway": "Keyway", "rocksdb": "Keyway with RocksDB", "etcd": "etcd"}
@@ -32,18 +34,26 @@ NOTES = {
     "adoption": "etcd's stop took {stop_s} s of the adoption, whose target is {target_s} s. "
     "All members served after {all_serving_s} s.",
 }
+# Each row divides a task's figure by that of another task of the same server.
+RATIOS = {
+    "Restore and first start / plain copy": (("restore", "with_start_s"), ("copy", "seconds")),
+    "New member / plain copy": (("new-member", "seconds"), ("copy", "seconds")),
+    "Encrypted restore / restore": (("encrypted-restore", "seconds"), ("restore", "seconds")),
+}
 
 
 def describe_conditions(parameters: dict[str, int]) -> str:
     nodes = parameters["nodes"]
     traffic = f"{nodes:,} Kubernetes nodes with TLS" if nodes else "light traffic"
-    return f"{format_number(parameters['megabytes'] / 1000)} GB beside {traffic}"
+    values = f" in values of {parameters['value_bytes']:,} bytes" if "value_bytes" in parameters else ""
+    return f"{format_number(parameters['megabytes'] / 1000)} GB{values} beside {traffic}"
 
 
 def split_by_conditions(samples: Sequence[Sample]) -> list[list[Sample]]:
-    runs: dict[tuple[int, int], list[Sample]] = {}
+    runs: dict[tuple[int, ...], list[Sample]] = {}
     for sample in samples:
-        runs.setdefault((sample.parameters["nodes"], sample.parameters["megabytes"]), []).append(sample)
+        conditions = tuple(sample.parameters.get(name, 0) for name in ("nodes", "megabytes", "value_bytes"))
+        runs.setdefault(conditions, []).append(sample)
     return [runs[conditions] for conditions in sorted(runs)]
 
 
@@ -63,6 +73,25 @@ def list_notes(samples: Sequence[Sample], names: dict[str, str]) -> list[str]:
     return notes + [f"- {names[one.server]} failed at `{one.task}`: {format_failure(one)}" for one in failed]
 
 
+def find_median(samples: Sequence[Sample], server: str, task: str, figure: str) -> float | None:
+    values = list_values(select_task(samples, task, server), figure)
+    return statistics.median(values) if values else None
+
+
+def format_limits(samples: Sequence[Sample], server: str) -> list[str]:
+    """Compares the recovery with the disk's speed. Returns no table if neither server has made the plain copy."""
+    sides = (server, "etcd")
+    if not any(find_median(samples, one, "copy", "seconds") for one in sides):
+        return []
+    rows = []
+    for title, figures in RATIOS.items():
+        pairs = [[find_median(samples, one, *figure) for figure in figures] for one in sides]
+        rows.append([title, *(f"{time / limit:.2f}" if time and limit else "-" for time, limit in pairs)])
+    latencies = [format_median(select_task(samples, "new-member", one), "write_p99_ms") for one in sides]
+    rows.append(["Write p99 while the new member catches up, ms", *latencies])
+    return format_table(["Recovery", "Keyway", "etcd"], rows)
+
+
 def format_comparison(samples: Sequence[Sample], server: str) -> list[str]:
     samples = [sample for sample in samples if sample.server in (server, "etcd")]
     rows = []
@@ -76,6 +105,7 @@ def format_comparison(samples: Sequence[Sample], server: str) -> list[str]:
     return join_paragraphs(
         [f"{conditions}. A pair of figures is {SERVERS[server]} / etcd:"],
         format_table(["Task", "Keyway, s", "etcd, s", "Ratio", *COLUMNS.values()], rows),
+        format_limits(samples, server),
         list_notes(samples, SERVERS),
     )
 

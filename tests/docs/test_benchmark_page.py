@@ -317,6 +317,27 @@ def test_tasks_of_other_sizes_and_traffic_are_kept_and_get_their_own_tables(
     assert "A backup of 1 GB beside light traffic took 3 s, and etcd's 10 s." in read_pages(tmp_path)[0]
 
 
+def test_a_recovery_is_compared_with_the_plain_copy_of_the_same_values(publish_samples):
+    figures = {
+        "copy": {"seconds": 4},
+        "restore": {"seconds": 5, "with_start_s": 6},
+        "encrypted-restore": {"seconds": 6},
+        "new-member": {"seconds": 7, "write_p99_ms": 33},
+    }
+    [small] = GROUPS["operator"].list_runs(False, None, 3000, ["light"], value_bytes=500)
+    [usual] = GROUPS["operator"].list_runs(False, None, 3000, ["light"])
+    samples = [Sample("operator", "keyway", small, one, task=task) for task, one in figures.items()]
+    samples.append(Sample("operator", "etcd", small, {"seconds": 1}, task="copy"))
+    samples.append(Sample("operator", "keyway", usual, {"seconds": 1}, task="copy"))
+
+    page = publish_samples(samples)[2].partition("3 GB in values of 500 bytes beside light traffic")[2]
+
+    assert "| Restore and first start / plain copy | 1.50 | - |" in page
+    assert "| New member / plain copy | 1.75 | - |" in page
+    assert "| Encrypted restore / restore | 1.20 | - |" in page
+    assert "| Write p99 while the new member catches up, ms | 33 | - |" in page
+
+
 def test_results_of_another_build_or_program_are_refused(tmp_path):
     with pytest.raises(ValueError, match="build = 'a sample build', but this run has 'another'"):
         Results(SETUP, [100, 200]).check_setup(dataclasses.replace(SETUP, build="another"))
