@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/offline/imported_index.h"
 
+#include <string_view>
 #include <utility>
 
 #include "host/offline/in_place_executor.h"
@@ -18,12 +19,25 @@ ImportedIndex::ImportedIndex(Self* self, Engine* engine, const Membership& membe
   state_.members = members;
 }
 
-void ImportedIndex::Add(mvcc::Revision revision, std::string_view record) {
-  if (is_enabled_) state_.keys_digest.Add(state_.mvcc->RestoreRecord(revision, record));
+void ImportedIndex::Add(mvcc::Revision revision, SharedBytes record) {
+  if (!is_enabled_) return;
+  pending_.emplace_back(revision, std::move(record));
+  if (pending_.size() == mvcc::KeyIndex::kPrefetchedMax) IndexPending();
+}
+
+void ImportedIndex::IndexPending() {
+  std::string_view keys[mvcc::KeyIndex::kPrefetchedMax];
+  for (size_t i = 0; i < pending_.size(); ++i) keys[i] = mvcc::RecordKey(pending_[i].second.view());
+  state_.mvcc->Prefetch({keys, pending_.size()});
+  for (const auto& [revision, record] : pending_) {
+    state_.keys_digest.Add(state_.mvcc->RestoreRecord(revision, record.view()));
+  }
+  pending_.clear();
 }
 
 bool ImportedIndex::WriteCheckpoint(const Applied& applied, std::string* error) {
   if (!is_enabled_) return true;
+  IndexPending();
   state_.mvcc->FinishRestore(applied.revision, applied.compact_revision, applied.compacted);
   Inbox inbox;
   InPlaceExecutor executor(&inbox);

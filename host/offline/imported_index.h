@@ -2,7 +2,8 @@
 #pragma once
 
 #include <string>
-#include <string_view>
+#include <utility>
+#include <vector>
 
 #include "kernel/engine/engine.h"
 #include "kernel/member/membership.h"
@@ -22,15 +23,19 @@ class ImportedIndex {
   ImportedIndex(Self* self, Engine* engine, const Membership& members);
 
   // The revisions must ascend, and carry the checksums of their records.
-  void Add(mvcc::Revision revision, std::string_view record);
+  void Add(mvcc::Revision revision, SharedBytes record);
   // Writes the checkpoint. It counts only once the caller has stored exactly `applied`. Call it once.
   [[nodiscard]] bool WriteCheckpoint(const Applied& applied, std::string* error);
 
  private:
+  void IndexPending();
+
   Self* const self_;
   Engine* const engine_;
   const bool is_enabled_;
   State state_{{}};
+  // Records enter the index in small groups, so that their misses of the processor's cache overlap.
+  std::vector<std::pair<mvcc::Revision, SharedBytes>> pending_;
 };
 
 }  // namespace keyway::core

@@ -269,7 +269,7 @@ bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {
   if (!CheckSize("key", fields.key, record.size())) return false;
   revision.crc32c = mvcc::SealedChecksum(record);
   digest_.Add(revision);
-  index_->Add(revision, record.view());
+  index_->Add(revision, record);
   batch_.PutRecord(revision, record);
   last_ = revision;
   if (replay_.has_value()) replay_->NoteKey(fields.key, fields.lease);
