@@ -30,6 +30,9 @@ struct BackupOptions {
   bool defers_checksum = false;
   // A refusal to choose among histories tells the numbers of keys of small ones, for which it reads a chain of each.
   bool counts_keys = false;
+  // The caller needs BackupState::GetKeys() only for a state that differs from the end of its last file. Collecting the
+  // keys reads every value and needs memory for every key, so named files that are taken whole then go without.
+  bool may_omit_keys = false;
   // Tests replace the folder and the clock with these.
   BackupPlace* maybe_place = nullptr;
   int64_t now_ms = 0;

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <cstdlib>
 #include <utility>
 
 #include "backup/continuous/chain_walk.h"
@@ -41,6 +42,7 @@ absl::Status BackupState::Open(BackupFolder* folder, BackupChain* chain, const C
   folder_ = folder;
   chain_ = chain;
   cut_ = cut;
+  has_keys_ = NeedsKeys();
   continuous::ReadResult result;
   Fingerprinter fingerprinter(0);
   for (size_t i = 0; i < chain->files.size() && result.ok() && !IsDone(); ++i)
@@ -80,6 +82,21 @@ bool BackupState::NeedsFingerprint() const {
   return folder_->options.checksum != BackupFile::Checksum::kIgnored && chain_->files.size() > 1;
 }
 
+// The keys also verify segments, and give the ID of a continuous backup or of a file without a checksum.
+bool BackupState::NeedsKeys() const {
+  const BackupOptions& options = folder_->options;
+  const bool is_named = folder_->listing.empty();
+  const bool is_continuous = chain_->segments.base || !chain_->segments.segments.empty();
+  const bool is_cut = cut_.step_count != UINT64_MAX || cut_.point.revision != 0;
+  return !options.may_omit_keys || !is_named || is_continuous || is_cut ||
+         options.checksum != BackupFile::Checksum::kNeeded;
+}
+
+const LiveKeys& BackupState::GetKeys() const {
+  if (!has_keys_) std::abort();  // An empty set would be a wrong result.
+  return keys_;
+}
+
 std::string BackupState::CheckFile(const BackupFile& file, const BackupChain::File& listed,
                                    Fingerprinter* fingerprinter) const {
   if (files_.empty() && file.is_increment()) {
@@ -107,7 +124,7 @@ continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed, Finger
   file->VisitWhileOpening([&](const BackupRecord& record) {
     if (NeedsFingerprint()) AddToFingerprint(record, fingerprinter);
     // Compaction has left gaps in the versions, so they cannot be checked.
-    if (record.revision <= last_revision) keys_.Add(record);
+    if (has_keys_ && record.revision <= last_revision) keys_.Add(record);
   });
   continuous::ReadResult result;
   if (folder_->listing.empty()) {  // The user has named the file by its path.
@@ -227,7 +244,7 @@ std::string BackupState::ComputeId() const {
   };
   for (const uint64_t id : chain_->segments.base ? std::set{chain_->segments.base->cluster} : ListMemberIds())
     add(std::to_string(id));
-  for (const uint64_t number : {static_cast<uint64_t>(compact_revision_), keys_.ComputeChecksum()})
+  for (const uint64_t number : {static_cast<uint64_t>(compact_revision_), GetKeys().ComputeChecksum()})
     add(std::to_string(number));
   for (const auto& [bucket, items] : buckets_) {
     for (const auto& [key, value] : items) {

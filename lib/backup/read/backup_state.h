@@ -40,7 +40,8 @@ class BackupState final : private continuous::StepVisitor {
   [[nodiscard]] uint64_t cluster_version() const { return cluster_version_; }
   // What the user must know about the precision of the state, or an empty string.
   [[nodiscard]] const std::string& note() const { return note_; }
-  [[nodiscard]] const LiveKeys& GetKeys() const { return keys_; }
+  // See BackupOptions::may_omit_keys. Asking for omitted keys aborts the program.
+  [[nodiscard]] const LiveKeys& GetKeys() const;
   // Two restores with the same ID and revision have the same data.
   [[nodiscard]] std::string ComputeId() const;
   // Returns the size of the records in the full and incremental backups.
@@ -67,6 +68,7 @@ class BackupState final : private continuous::StepVisitor {
   void ReportReplayedSegments();
   [[nodiscard]] bool IsDone() const;
   [[nodiscard]] bool NeedsFingerprint() const;
+  [[nodiscard]] bool NeedsKeys() const;
 
   BackupFolder* folder_ = nullptr;
   const BackupChain* chain_ = nullptr;
@@ -83,6 +85,7 @@ class BackupState final : private continuous::StepVisitor {
   uint64_t cluster_version_ = 1;
   Buckets buckets_;
   LiveKeys keys_;
+  bool has_keys_ = true;
   std::string note_;
 
   continuous::Step step_;

@@ -611,7 +611,8 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
                                 .download_directory = store,
                                 .on_progress = on_progress,
                                 .defers_checksum = !flags.is_dry_run && !flags.replaces_data,
-                                .counts_keys = true},
+                                .counts_keys = true,
+                                .may_omit_keys = !flags.is_dry_run},
                                &found));
   // A damaged file explains any other failure.
   const auto fail = [&](int code) {
