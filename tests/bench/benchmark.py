@@ -86,7 +86,12 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
     )
     add("--nodes", type=int, metavar="N", help="run the Kubernetes workloads with this many nodes")
     add("--megabytes", type=int, metavar="N", help="run an operator's tasks on a store of this size")
-    add("--value-bytes", type=int, metavar="N", help="fill the store of light traffic with values of this size")
+    add(
+        "--value-bytes",
+        type=int,
+        metavar="N",
+        help="fill the store of light traffic with values of this size",
+    )
     add(
         "--traffic",
         nargs="+",

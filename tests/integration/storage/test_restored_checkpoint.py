@@ -11,7 +11,15 @@ import pytest
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.ctl import run_ctl, run_keywayctl
-from harness.index_checkpoint import KEY_COUNT, make_key, make_value, read_state, restart, start_filled, write_keys
+from harness.index_checkpoint import (
+    KEY_COUNT,
+    make_key,
+    make_value,
+    read_state,
+    restart,
+    start_filled,
+    write_keys,
+)
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -40,7 +48,9 @@ def test_the_first_start_loads_the_checkpoint_of_the_restore(
     assert read_state(node, compacted) == before
 
 
-def test_the_history_that_a_restore_marks_as_compacted_is_deleted(make_cluster: Any, tmp_path: pathlib.Path) -> None:
+def test_the_history_that_a_restore_marks_as_compacted_is_deleted(
+    make_cluster: Any, tmp_path: pathlib.Path
+) -> None:
     node = start_filled(make_cluster).one
     write_keys(node.client, range(KEY_COUNT))
     keys = read_state(node)["keys"]
@@ -52,7 +62,9 @@ def test_the_history_that_a_restore_marks_as_compacted_is_deleted(make_cluster: 
     wait_until("the compaction", lambda: "finished scheduled compaction" in node.log()[known:])
     node.stop()
     node.cluster.options["limits"] = ["[index]", "checkpoint_after = 0"]
-    assert "index_checkpoint_loaded" not in restart(node)  # This start verifies every record against the digest.
+    assert "index_checkpoint_loaded" not in restart(
+        node
+    )  # This start verifies every record against the digest.
     assert read_state(node, node.client.revision())["keys"] == keys
     assert "state_damaged" not in node.log()
 
@@ -60,7 +72,9 @@ def test_the_history_that_a_restore_marks_as_compacted_is_deleted(make_cluster: 
 def test_a_value_that_is_damaged_after_the_restore_is_found_and_never_served(
     make_cluster: Any, tmp_path: pathlib.Path
 ) -> None:
-    node = start_filled(make_cluster, storage="lmdb", encryption="0", check_options=['digest_interval = "0s"']).one
+    node = start_filled(
+        make_cluster, storage="lmdb", encryption="0", check_options=['digest_interval = "0s"']
+    ).one
     replace_by_restore(node, tmp_path)
     store, value = node.data_dir / "storage/data.mdb", make_value(5)
     store.write_bytes(store.read_bytes().replace(value, value.upper()))
