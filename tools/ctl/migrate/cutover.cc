@@ -500,6 +500,20 @@ absl::Status RunFinish(Clusters* clusters, const MigrationFlags& flags) {
   return absl::OkStatus();
 }
 
+namespace {
+
+// A trial notices a cutover at its next tick. Until then it would copy a forgotten client's write into the primary, instead
+// of reporting it. Such a write loses no data, so a trial that is suspended delays the caller only briefly.
+absl::Status WaitForTrialToLeave(Cluster* primary) {
+  const Clock::time_point deadline = Clock::now() + std::chrono::seconds(3);
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(50))) {
+    KW_MIGRATE_LET(is_taken, IsLockTaken(primary, NoteKind::kWriterLock));
+    if (!is_taken || Clock::now() >= deadline) return absl::OkStatus();
+  }
+}
+
+}  // namespace
+
 absl::Status RunUnfence(Clusters* clusters) {
   const Observation seen = Observe(clusters);
   for (const Side side : kSides) KW_MIGRATE_TRY(seen.errors[side]);
@@ -509,6 +523,7 @@ absl::Status RunUnfence(Clusters* clusters) {
   }
   KW_MIGRATE_TRY(RefuseSecondWriter(clusters, seen));
   WarnOfSingleTrial(clusters);
+  KW_MIGRATE_TRY(WaitForTrialToLeave(&(*clusters)[situation.primary]));
   Cluster& copy = (*clusters)[situation.copy()];
   CutoverLock lock(clusters);
   KW_MIGRATE_TRY(lock.Acquire(seen));
