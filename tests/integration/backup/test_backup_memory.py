@@ -40,7 +40,7 @@ def check_list_reads_little(folder: pathlib.Path, key: str) -> None:
         listed = run_keywayctl("snapshot", "list", "s3://bucket/", key, env=store.environment()).stderr
     earlier = re.search(r"history (\w+) of cluster \w+, \d+ MB to restore, started by bootstrap", listed)
     assert earlier, listed
-    assert "1 key, began empty" in listed
+    assert re.search(r"1 key, [\d.]+ kB to restore, began empty", listed)
     assert f"The likely choice is --history={earlier[1]}," in listed
     assert sum(sent_bytes) < 2 << 20
 
