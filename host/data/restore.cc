@@ -116,7 +116,7 @@ int RestoreBackup(const Restoration& restoration) {
   if (error.empty()) error = std::string(swap.Commit(plan).message());
   if (!error.empty() && !swap.is_committed()) {
     swap.Abort();
-    // Nobody has seen an error after an interruption, so the mark must keep the member from starting empty.
+    // An interruption shows the operator no error, so the mark must keep the member from starting empty.
     if (!is_interrupted) unused.CancelRestore();
     return RefuseRecovery(has_data ? error + ". The earlier data is unchanged" : error);
   }

@@ -81,7 +81,7 @@ class KernelView {
 
   // The kernel authorizes each request before the host sees it. Work that takes several steps repeats the check.
   Outcome Authorize(const kw_request& request) const;
-  // Returns whether users() may be too old to decide who may see this member's reports, because it has just started.
+  // Returns whether users() may be too old to authorize access to this member's reports, because it has just started.
   bool WithholdsReports() const;
   // Returns the caller's rights. This and the next function require that authentication is enabled.
   auth::Access GetAccess(const kw_caller& caller) const { return {users(), leases(), caller}; }

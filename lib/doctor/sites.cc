@@ -168,7 +168,7 @@ void CheckBootstrap(const Survey& survey, const std::string& site, Diagnosis* di
     }
     for (std::string& url : ListNodeOption(member, "cluster.standby_peer_urls"))
       urls.push_back(std::move(url));
-    // With state = "new", an empty member asks nobody.
+    // With state = "new", an empty member polls no peer.
     if (std::ranges::count(ListNodeOption(member, "cluster.state"), "new") != 0) urls.clear();
     const std::set<std::string> sites = ListUnlistedSites(survey, site, urls);
     if (!sites.empty()) members.insert(member.name());

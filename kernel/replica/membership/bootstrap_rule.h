@@ -9,7 +9,7 @@
 //   - with state = "auto", the nodes at all configured peer URLs, and any cluster that contacts this node.
 //
 // Recovery (kernel/replica/recovery.h) calls it at the start, and Discovery (discovery.h) after each reply. With
-// state = "new", a node polls nobody. As in etcd, the members that know its ID then refuse it at their first contact.
+// state = "new", a node polls no peer. As in etcd, members that know its ID then refuse it at their first contact.
 #pragma once
 
 #include <cstdint>
