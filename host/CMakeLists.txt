@@ -17,11 +17,13 @@ endfunction()
 
 keyway_host_library(keyway_tracing FOLDER plugins SOURCES traced_callbacks.cc traced_plugin.cc
   LIBS keyway_loader keyway_supervision)
+keyway_host_library(keyway_authentication LIGHT FOLDER auth
+  SOURCES authenticator_chain.cc authenticator_runner.cc caller_groups.cc identity_mapping.cc login_session.cc
+          refusal_log.cc
+  LIBS keyway_config keyway_loader keyway_sdk keyway_supervision)
 keyway_host_library(keyway_plugin_host LIGHT FOLDER plugins
-  SOURCES authenticator_chain.cc authenticator_runner.cc caller_groups.cc dist_lock.cc first_layout.cc host_services.cc
-          identity_mapping.cc login_session.cc option_faults.cc plugin_set.cc plugin_stack.cc refusal_log.cc
-          fault_record.cc
-  LIBS keyway_config keyway_loader keyway_sdk keyway_tracing)
+  SOURCES dist_lock.cc first_layout.cc host_services.cc option_faults.cc plugin_set.cc plugin_stack.cc fault_record.cc
+  LIBS keyway_authentication keyway_config keyway_loader keyway_sdk keyway_tracing)
 target_compile_definitions(keyway_plugin_host PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
 target_link_libraries(keyway_plugin_host PRIVATE keyway_layout)
 keyway_host_library(keyway_system LIGHT FOLDER system
@@ -71,12 +73,12 @@ keyway_host_library(keyway_reports COLD FOLDER reports
 keyway_host_library(keyway_last_words LIGHT FOLDER system
   SOURCES last_words.cc libc_hooks.cc plugin_libraries.cc plugin_watchdog.cc
   LIBS keyway_plugin_host)
-keyway_host_library(keyway_host LIGHT FOLDER member
+keyway_host_library(keyway_host LIGHT FOLDER node
   SOURCES daemon.cc kernel_table.cc node_host.cc offline_work.cc running_node.cc
   LIBS keyway_core keyway_last_words keyway_memory keyway_policy keyway_reports keyway_restart)
 
 keyway_test(NAME plugin_host_test
-  SOURCES plugins/authenticator_chain_test.cc plugins/dist_lock_test.cc plugins/option_faults_test.cc
+  SOURCES auth/authenticator_chain_test.cc plugins/dist_lock_test.cc plugins/option_faults_test.cc
           plugins/plugin_set_test.cc
   LIBS keyway_plugin_host keyway_fixtures check-host_static)
 keyway_test(NAME offline_test
@@ -89,7 +91,7 @@ keyway_test(NAME host_test
           policy/change_warnings_test.cc policy/slow_leader_test.cc policy/space_guard_test.cc
           reports/inventory_json_test.cc reports/presentation_test.cc reports/member_reports_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
-          telemetry/directory_probe_test.cc restart/restart_schedule_test.cc member/wakeup_probe_test.cc
+          telemetry/directory_probe_test.cc restart/restart_schedule_test.cc node/wakeup_probe_test.cc
           live/edited_options_test.cc restart/start_setup_test.cc
           ../kernel/api/kernel_test.cc
   LIBS keyway_memory keyway_policy keyway_reports keyway_restart)

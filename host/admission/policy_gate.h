@@ -26,7 +26,7 @@
 #include <utility>
 #include <vector>
 
-#include "host/plugins/caller_groups.h"
+#include "host/auth/caller_groups.h"
 #include "kernel/api/member_handle.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/metrics.h"

@@ -5,7 +5,7 @@
 #include <map>
 #include <utility>
 
-#include "host/plugins/identity_mapping.h"
+#include "host/auth/identity_mapping.h"
 #include "keyway/live.h"
 
 namespace keyway {

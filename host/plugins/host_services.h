@@ -14,7 +14,7 @@
 #include "kernel/base/clock.h"
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
-#include "host/plugins/authenticator_chain.h"
+#include "host/auth/authenticator_chain.h"
 #include "host/plugins/connection_sources.h"
 #include "host/plugins/inventory.h"
 #include "host/plugins/recorder_slot.h"

@@ -32,7 +32,7 @@ KERNEL = {
     "core": {"api", "base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
 }
 # The folders of the host. Each may include those before it.
-HOST = ["policy", "plugins", "system", "common", "offline", "data", "start", "restart", "live", "admission", "memory", "times", "telemetry", "reports", "member"]
+HOST = ["policy", "auth", "plugins", "system", "common", "offline", "data", "start", "restart", "live", "admission", "memory", "times", "telemetry", "reports", "node"]
 # The kernel's headers that the running host may include, apart from base, config and plugin.
 KERNEL_FOR_HOST = {
     "kernel/api/view.h", "kernel/api/kernel.h",  # The running member.
@@ -52,8 +52,8 @@ INTERNALS = re.compile(r"\bconst_cast<\s*(\w+::)*[A-Z]|\.work\(\)")
 WRITABLE = re.compile(r"^  (?!const )[\w:<>]+[*&] \w+\(|^  (?!explicit )\w[^(;]*\((?![^;{]*\) const\b)", re.M)
 NO_CODE = re.compile(r'//.*|\[\[nodiscard\]\] |"(\\.|[^"\\\n])*"')
 # Folder of tools -> folders of the kernel and of the host that it may include.
-SHARED = {"kernel/base", "kernel/config", "kernel/plugin", "host/plugins", "host/system", "host/common"}
-TOOLS = {"tools/ctl": SHARED, "tools/etcd": SHARED, "tools/daemon": {*SHARED, "host/start", "host/member"}}
+SHARED = {"kernel/base", "kernel/config", "kernel/plugin", "host/auth", "host/plugins", "host/system", "host/common"}
+TOOLS = {"tools/ctl": SHARED, "tools/etcd": SHARED, "tools/daemon": {*SHARED, "host/start", "host/node"}}
 # Third-party headers of the kernel, each in one file.
 ONLY_IN = {"toml++/": "kernel/config/document.cc"}
 # Files, sockets, time: a plugin's business. The loader looks at libraries.
@@ -260,24 +260,24 @@ def main():
               check_kernel("kernel/core/x.cc", "<", "sys/socket.h"),
               check_kernel("kernel/core/x.cc", "<", "toml++/toml.h"),
               check_plugin("plugins/api-etcd/x.cc", '"', "kernel/base/bytes.h"),
-              check_kernel("kernel/core/x.cc", '"', "host/member/daemon.h"),
+              check_kernel("kernel/core/x.cc", '"', "host/node/daemon.h"),
               check_kernel("kernel/core/x.cc", '"', resolve(root, "backup/name.h")),
               check_plugin("plugins/api-etcd/x.cc", '"', "tools/ctl/client/client.h"),
               check_tool("tools/ctl/x.cc", '"', "kernel/core/core.h"),
               check_kernel("kernel/core/x.cc", '"', "host/policy/autopilot.h"),
               check_host("host/policy/x.cc", '"', "host/live/live_config.h"),
-              check_host("host/member/x.cc", '"', "tools/daemon/signals.h"),
+              check_host("host/node/x.cc", '"', "tools/daemon/signals.h"),
               check_host("host/policy/x.cc", '"', "kernel/service/service.h"),
               check_host("host/data/x.cc", '"', "host/offline/state_import.h"),
               check_host(OFFLINE_ENTRY, '"', "kernel/core/core.h"),
               check_kernel("kernel/service/x.cc", '"', "kernel/api/kernel.h"),
-              check_host("host/member/x.cc", '"', "kernel/core/node.h"),
+              check_host("host/node/x.cc", '"', "kernel/core/node.h"),
               check_reach({**includes, "kernel/api/view.h": ["kernel/service/service.h"]}),
-              check_boundary("host/member/x.cc", "const_cast<raft::Raft&>(kernel.raft()).Campaign();"),
+              check_boundary("host/node/x.cc", "const_cast<raft::Raft&>(kernel.raft()).Campaign();"),
               check_boundary("kernel/api/view.h", "  raft::Raft& raft() const;"),
               check_boundary("kernel/api/view.h", "  void Compact(int64_t revision);"),
               check_boundary("kernel/api/view.h", "  [[nodiscard]] bool Compact(int64_t revision);"),
-              check_host("host/member/x.cc", '"', "../offline/state_import.h"),
+              check_host("host/node/x.cc", '"', "../offline/state_import.h"),
               check_host(OFFLINE_ENTRY, '"', "offline_recovery.h"),
               check_kernel("kernel/api/view.h", '"', "kernel/api/../service/service.h"),
               check_tool("tools/daemon/x.cc", '"', "kernel/raft/raft.h"),

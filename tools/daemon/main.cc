@@ -21,7 +21,7 @@
 #include "host/common/installation.h"
 #include "host/common/machine_defaults.h"
 #include "host/common/start_undo.h"
-#include "host/member/daemon.h"
+#include "host/node/daemon.h"
 #include "host/system/real_clock.h"
 #include "layout/programs.h"
 #include "tools/daemon/signals.h"

@@ -17,7 +17,7 @@
 
 #include "layout/disk_files.h"
 #include "plugin/elf_file.h"
-#include "host/plugins/identity_mapping.h"
+#include "host/auth/identity_mapping.h"
 #include "keyway/descriptor.h"
 #include "keyway/slice.hpp"
 #include "host/common/installation.h"

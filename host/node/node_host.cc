@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/member/node_host.h"
+#include "host/node/node_host.h"
 
 #include <algorithm>
 #include <chrono>

@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "host/admission/gate.h"
-#include "host/member/wakeup_probe.h"
+#include "host/node/wakeup_probe.h"
 #include "host/memory/memory_guard.h"
 #include "host/policy/policy_host.h"
 #include "host/reports/member_reports.h"

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/member/kernel_table.h"
+#include "host/node/kernel_table.h"
 
 #include "kernel/api/member_handle.h"
 #include "host/plugins/host_services.h"
 #include "host/plugins/traced_callbacks.h"
-#include "host/member/running_node.h"
+#include "host/node/running_node.h"
 #include "host/reports/inventory_json.h"
 
 namespace keyway {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/member/wakeup_probe.h"
+#include "host/node/wakeup_probe.h"
 
 #include <gtest/gtest.h>
 

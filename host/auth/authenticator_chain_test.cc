@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/plugins/authenticator_chain.h"
+#include "host/auth/authenticator_chain.h"
 
 #include <gtest/gtest.h>
 
@@ -21,7 +21,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "host/plugins/login_session.h"
+#include "host/auth/login_session.h"
 #include "kernel/base/bytes.h"
 #include "keyway/detail.h"
 #include "keyway/error.h"

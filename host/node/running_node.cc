@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/member/running_node.h"
+#include "host/node/running_node.h"
 
 #include <algorithm>
 #include <array>
@@ -12,7 +12,7 @@
 #include "absl/strings/escaping.h"
 #include "host/common/machine_defaults.h"
 #include "host/data/data_plugins.h"
-#include "host/member/node_host.h"
+#include "host/node/node_host.h"
 #include "host/reports/inventory_json.h"
 #include "host/reports/report_json.h"
 #include "host/system/real_clock.h"

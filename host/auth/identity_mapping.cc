@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/plugins/identity_mapping.h"
+#include "host/auth/identity_mapping.h"
 
 #include <algorithm>
 #include <span>

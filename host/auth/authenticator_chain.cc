@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/plugins/authenticator_chain.h"
+#include "host/auth/authenticator_chain.h"
 
 #include <algorithm>
 #include <cstddef>
@@ -11,7 +11,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "host/plugins/login_session.h"
+#include "host/auth/login_session.h"
 #include "kernel/base/bytes.h"
 #include "keyway/detail.h"
 #include "keyway/error.h"

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/member/daemon.h"
+#include "host/node/daemon.h"
 
 #include <sys/resource.h>
 #include <unistd.h>
@@ -24,7 +24,7 @@
 #include "host/data/data_directory.h"
 #include "host/data/data_swap.h"
 #include "host/data/force_new_cluster.h"
-#include "host/member/kernel_table.h"
+#include "host/node/kernel_table.h"
 #include "host/system/last_words.h"
 #include "host/system/plugin_libraries.h"
 #include "host/system/plugin_watchdog.h"
@@ -32,8 +32,8 @@
 #include "host/live/identity_gate.h"
 #include "host/live/live_config.h"
 #include "host/data/master_keys.h"
-#include "host/member/offline_work.h"
-#include "host/member/running_node.h"
+#include "host/node/offline_work.h"
+#include "host/node/running_node.h"
 #include "host/telemetry/quota_metrics.h"
 #include "host/system/real_clock.h"
 #include "host/data/recover.h"

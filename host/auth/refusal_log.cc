@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/plugins/refusal_log.h"
+#include "host/auth/refusal_log.h"
 
 #include <algorithm>
 #include <atomic>

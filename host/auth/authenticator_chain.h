@@ -11,10 +11,10 @@
 #include <string>
 #include <vector>
 
-#include "host/plugins/authenticator_runner.h"
-#include "host/plugins/caller_groups.h"
-#include "host/plugins/identity_mapping.h"
-#include "host/plugins/refusal_log.h"
+#include "host/auth/authenticator_runner.h"
+#include "host/auth/caller_groups.h"
+#include "host/auth/identity_mapping.h"
+#include "host/auth/refusal_log.h"
 #include "kernel/plugin/tables.h"
 #include "keyway/host.h"
 

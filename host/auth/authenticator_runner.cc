@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/plugins/authenticator_runner.h"
+#include "host/auth/authenticator_runner.h"
 
 #include <pthread.h>
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/plugins/caller_groups.h"
+#include "host/auth/caller_groups.h"
 
 #include <algorithm>
 #include <cstdint>

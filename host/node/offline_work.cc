@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/member/offline_work.h"
+#include "host/node/offline_work.h"
 
 #include <sys/prctl.h>
 

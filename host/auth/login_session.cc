@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/plugins/login_session.h"
+#include "host/auth/login_session.h"
 
 #include <algorithm>
 #include <cstddef>
