@@ -57,6 +57,7 @@ constexpr Outcome Failure(uint32_t detail) {
     case KW_DETAIL_AUTH_NOT_ENABLED:
     case KW_DETAIL_FEATURE_NOT_ACTIVE:
     case KW_DETAIL_TOO_MANY_RULES:
+    case KW_DETAIL_PREFIX_CLOSED:
     case KW_DETAIL_UPGRADE_NOT_READY:
       return {KW_FAILED_PRECONDITION, detail};
     case KW_DETAIL_PERMISSION_DENIED:

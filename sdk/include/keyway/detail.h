@@ -23,6 +23,7 @@ enum {
   KW_DETAIL_REPLY_TOO_LARGE = 13, /* longer than the request's reply_bytes_max */
   KW_DETAIL_QUOTA_EXCEEDED = 14,  /* since 1.4: the storage quota of a prefix, which the text names */
   KW_DETAIL_NOT_ADMITTED = 15,    /* since 1.4: an admission plugin refused the request, or delayed it too long */
+  KW_DETAIL_PREFIX_CLOSED = 16,   /* since 1.7: the request touches a closed prefix, which the text names */
   /* leases */
   KW_DETAIL_LEASE_NOT_FOUND = 20,
   KW_DETAIL_LEASE_EXISTS = 21,

@@ -339,8 +339,13 @@ typedef struct kw_setting_request {
 /* Since 1.4. Lists, stores or removes the rules (kw_rule) of one kind other than KW_RULE_SETTING. These requests need the
  * role root, and no alarm blocks them. A change fails with FEATURE_NOT_ACTIVE, BAD_RULE, TOO_MANY_RULES or RULE_NOT_FOUND.
  *
- * The kernel interprets only quotas. Their name is "prefix:" or "children:", followed by the prefix. Their value has words
- * that are separated by spaces: "keys=N", "bytes=N" or both, and optionally "report-only". */
+ * The kernel interprets two kinds, whose values are words that are separated by spaces. The name of a quota is "prefix:" or
+ * "children:", followed by the prefix. Its value is "keys=N", "bytes=N" or both, and optionally "report-only".
+ *
+ * Since 1.7, the name of a closed prefix is the prefix, which ends in "/". Setting "closed" closes it, setting "purged" deletes
+ * the keys of a closed prefix, and removing the rule reopens it. The stored value continues with "revision=N", the revision at
+ * which the prefix was closed. Writes that overlap it and reads inside it fail with PREFIX_CLOSED, and watches inside it end as
+ * compacted. */
 typedef struct kw_rule_request {
   kw_request req;
   uint32_t rule_kind, reserved; /* KW_RULE_ */
@@ -487,6 +492,7 @@ typedef struct kw_snapshot_role {
 enum { KW_RULE_SETTING = 1, KW_RULE_QUOTA = 2 /* since 1.4 */, KW_RULE_LIMIT = 3 /* since 1.4 */ };
 enum { KW_RULE_FAILOVER = 6 }; /* since 1.4: the record of past failovers, which only the kernel writes */
 enum { KW_RULE_HISTORY = 7 };  /* since 1.5: the record of kw_status.history, which only the kernel writes */
+enum { KW_RULE_CLOSED_PREFIX = 8 }; /* since 1.7: see kw_rule_request */
 enum { KW_RULE_NAME_BYTES_MAX = 4096, KW_RULE_VALUE_BYTES_MAX = 65536 };
 typedef struct kw_rule {
   uint32_t kind, reserved; /* KW_RULE_ */

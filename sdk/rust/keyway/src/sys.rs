@@ -21,7 +21,7 @@ macro_rules! zero {
 }
 
 pub const KW_ABI_MAJOR: u16 = 1;
-pub const KW_ABI_MINOR: u16 = 6;
+pub const KW_ABI_MINOR: u16 = 7;
 
 // ---- abi.h
 
@@ -182,6 +182,7 @@ pub const KW_DETAIL_TOO_MANY_REQUESTS: u32 = 12;
 pub const KW_DETAIL_REPLY_TOO_LARGE: u32 = 13;
 pub const KW_DETAIL_QUOTA_EXCEEDED: u32 = 14;
 pub const KW_DETAIL_NOT_ADMITTED: u32 = 15;
+pub const KW_DETAIL_PREFIX_CLOSED: u32 = 16;
 pub const KW_DETAIL_LEASE_NOT_FOUND: u32 = 20;
 pub const KW_DETAIL_LEASE_EXISTS: u32 = 21;
 pub const KW_DETAIL_LEASE_TTL_TOO_LARGE: u32 = 22;
@@ -1240,6 +1241,8 @@ pub const KW_RULE_LIMIT: u32 = 3;
 pub const KW_RULE_FAILOVER: u32 = 6;
 
 pub const KW_RULE_HISTORY: u32 = 7;
+
+pub const KW_RULE_CLOSED_PREFIX: u32 = 8;
 
 pub const KW_RULE_NAME_BYTES_MAX: u32 = 4096;
 pub const KW_RULE_VALUE_BYTES_MAX: u32 = 65536;
