@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 cmake_minimum_required(VERSION 3.25)
-project(keyway VERSION 0.7.0 LANGUAGES C CXX)
+project(keyway VERSION 0.8.0 LANGUAGES C CXX)
 
 # A project that adds Keyway with FetchContent or add_subdirectory() gets the SDK alone, which needs no library.
 if(NOT PROJECT_IS_TOP_LEVEL)

@@ -26,7 +26,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: registry.example.com/keyway/etcd:0.7.0
+      image: registry.example.com/keyway/etcd:0.8.0
       imagePullPolicy: IfNotPresent
       command:
         - etcd

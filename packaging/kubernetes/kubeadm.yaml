@@ -7,7 +7,7 @@ kind: ClusterConfiguration
 etcd:
   local:
     imageRepository: registry.example.com/keyway
-    imageTag: 0.7.0 # `kubeadm upgrade` rejects a tag that is not a version number.
+    imageTag: 0.8.0 # `kubeadm upgrade` rejects a tag that is not a version number.
     dataDir: /var/lib/keyway
     extraArgs:
       - {name: quota-backend-bytes, value: "8589934592"}

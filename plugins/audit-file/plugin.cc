@@ -212,7 +212,7 @@ constexpr kw_config_field kFields[] = {
      "\"wait\" refuses client requests until writing works again."},
 };
 constexpr kw_live_option kLiveOptions[] = {{"log", KW_LIVE_CLUSTER}, {}};
-constexpr kw_descriptor kDescriptor = Describe<AuditPlugin>({"audit-file", "0.7.0", "Apache-2.0", "stable"},
+constexpr kw_descriptor kDescriptor = Describe<AuditPlugin>({"audit-file", "0.8.0", "Apache-2.0", "stable"},
                                                             kProvides, kNeeds, kFields, kLiveOptions);
 
 }  // namespace

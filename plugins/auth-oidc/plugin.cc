@@ -20,7 +20,7 @@ constexpr kw_authenticator kTable = {
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};
 constexpr kw_descriptor kDescriptor = [] {
-  kw_descriptor descriptor = Describe<Authenticator>({"auth-oidc", "0.7.0", "Apache-2.0", "stable"},
+  kw_descriptor descriptor = Describe<Authenticator>({"auth-oidc", "0.8.0", "Apache-2.0", "stable"},
                                                      kProvides, kNeeds, kOptionFields, kLiveOptions);
   descriptor.abi_minor = 2;
   return descriptor;

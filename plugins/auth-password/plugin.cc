@@ -27,7 +27,7 @@ constexpr kw_authenticator kTable = {
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};
 constexpr kw_descriptor kDescriptor = Describe<Authenticator>(
-    {"auth-password", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kOptionFields);
+    {"auth-password", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kOptionFields);
 
 }  // namespace
 

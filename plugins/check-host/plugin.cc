@@ -92,7 +92,7 @@ constexpr kw_config_field kFields[] = {
 constexpr const char* kProvides[] = {KW_CHECKER, nullptr};
 constexpr const char* kNeeds[] = {KW_SUPERVISOR, KW_LOG, KW_CLOCK, nullptr};
 constexpr kw_descriptor kDescriptor =
-    Describe<CheckHost>({"check-host", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+    Describe<CheckHost>({"check-host", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::check

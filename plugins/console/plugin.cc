@@ -139,7 +139,7 @@ constexpr kw_config_field kFields[] = {
 };
 constexpr kw_descriptor kDescriptor = [] {
   kw_descriptor descriptor =
-      Describe<ConsolePlugin>({"console", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+      Describe<ConsolePlugin>({"console", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
   descriptor.abi_minor = 2;
   descriptor.create = ConsolePlugin::CreateInstance;
   return descriptor;

@@ -81,7 +81,7 @@ constexpr kw_config_field kFields[] = {
      "Directory of the wrapped store or log. The other settings are in [encryption]."},
 };
 constexpr kw_descriptor kDescriptor =
-    DescribeWrapper<Factory>({"encryption", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+    DescribeWrapper<Factory>({"encryption", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::encryption

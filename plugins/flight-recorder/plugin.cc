@@ -75,7 +75,7 @@ constexpr kw_config_field kFields[] = {
      "Keep a day of this member's figures, top clients and events in the file flight-record of the data "
      "directory. With false, that file is deleted. The plugin is loaded even without a section."}};
 constexpr kw_descriptor kDescriptor = [] {
-  kw_descriptor descriptor = Describe<RecorderPlugin>({"flight-recorder", "0.7.0", "Apache-2.0", "stable"},
+  kw_descriptor descriptor = Describe<RecorderPlugin>({"flight-recorder", "0.8.0", "Apache-2.0", "stable"},
                                                       kProvides, kNeeds, kFields);
   descriptor.abi_minor = 5;
   return descriptor;

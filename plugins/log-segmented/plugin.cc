@@ -123,7 +123,7 @@ constexpr kw_config_field kFields[] = {
 constexpr const char* kProvides[] = {KW_LOG_STORE, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};
 constexpr kw_descriptor kDescriptor =
-    Describe<LogPlugin>({"log-segmented", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+    Describe<LogPlugin>({"log-segmented", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::log_segmented

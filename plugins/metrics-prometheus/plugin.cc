@@ -101,7 +101,7 @@ constexpr kw_config_field kFields[] = {
      "/metrics in any case."},
 };
 constexpr kw_descriptor kDescriptor = Describe<PrometheusPlugin>(
-    {"metrics-prometheus", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+    {"metrics-prometheus", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::metrics_prometheus

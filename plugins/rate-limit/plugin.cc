@@ -72,7 +72,7 @@ constexpr kw_config_field kFields[] = {
      "Enforce the rules of `keywayctl limit` on this member. The plugin is loaded even without a section."}};
 constexpr kw_descriptor kDescriptor = [] {
   kw_descriptor descriptor =
-      Describe<RateLimitPlugin>({"rate-limit", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+      Describe<RateLimitPlugin>({"rate-limit", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
   descriptor.abi_minor = 4;
   return descriptor;
 }();

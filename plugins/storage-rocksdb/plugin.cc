@@ -86,7 +86,7 @@ constexpr kw_config_field kFields[] = {
 constexpr const char* kProvides[] = {KW_KV_STORE, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};
 constexpr kw_descriptor kDescriptor = Describe<StorePlugin<Engine>>(
-    {"storage-rocksdb", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+    {"storage-rocksdb", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::storage_rocksdb

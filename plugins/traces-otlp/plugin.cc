@@ -245,7 +245,7 @@ constexpr kw_config_field kFields[] = {
      "Number of traced requests that may wait for the collector. Further ones are dropped."},
 };
 constexpr kw_descriptor kDescriptor =
-    Describe<TracesPlugin>({"traces-otlp", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+    Describe<TracesPlugin>({"traces-otlp", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::traces_otlp

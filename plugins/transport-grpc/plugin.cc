@@ -37,7 +37,7 @@ constexpr kw_config_field kFields[] = {
     tls::kPeerNameCheckField,
 };
 constexpr kw_descriptor kDescriptor =
-    Describe<Transport>({"transport-grpc", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+    Describe<Transport>({"transport-grpc", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 

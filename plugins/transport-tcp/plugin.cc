@@ -47,7 +47,7 @@ constexpr kw_config_field kFields[] = {
 };
 constexpr kw_live_option kLiveOptions[] = {{"compression", KW_LIVE_CLUSTER}, {}};
 constexpr kw_descriptor kDescriptor =
-    Describe<Transport>({"transport-tcp", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields, kLiveOptions);
+    Describe<Transport>({"transport-tcp", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields, kLiveOptions);
 
 }  // namespace
 

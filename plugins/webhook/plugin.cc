@@ -107,7 +107,7 @@ constexpr const char* kProvides[] = {KW_AUTHENTICATOR, KW_ADMISSION, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};
 constexpr kw_descriptor kDescriptor = [] {
   kw_descriptor descriptor =
-      Describe<Webhook>({"webhook", "0.7.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kOptionFields);
+      Describe<Webhook>({"webhook", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kOptionFields);
   descriptor.abi_minor = 5;
   descriptor.create = CreateWebhook;
   return descriptor;
