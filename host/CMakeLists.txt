@@ -62,12 +62,12 @@ keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_ke
   LIBS keyway_base keyway_layout)
 keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc
-          client_tracker.cc vitals.cc directory_probe.cc
+          client_tracker.cc closed_prefix_clients.cc vitals.cc directory_probe.cc
   LIBS keyway_admission keyway_api keyway_limits keyway_live_options)
 keyway_host_library(keyway_restart COLD FOLDER restart SOURCES restart_faults.cc restart_monitor.cc restart_probe.cc
   start_setup.cc LIBS keyway_start)
 keyway_host_library(keyway_reports COLD FOLDER reports
-  SOURCES inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
+  SOURCES closed_prefixes_json.cc inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
   LIBS keyway_admission keyway_telemetry keyway_times)
 # This library replaces operator new and functions of the C library, so only keywayd and its test may link it.
 keyway_host_library(keyway_last_words LIGHT FOLDER system
@@ -89,6 +89,7 @@ keyway_test(NAME host_test
           admission/ranking_test.cc memory/memory_policy_test.cc live/live_options_test.cc
           live/plugin_updates_test.cc policy/auto_compaction_test.cc policy/autopilot_test.cc policy/key_search_test.cc
           policy/change_warnings_test.cc policy/slow_leader_test.cc policy/space_guard_test.cc
+          reports/closed_prefixes_json_test.cc
           reports/inventory_json_test.cc reports/presentation_test.cc reports/member_reports_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
           telemetry/directory_probe_test.cc restart/restart_schedule_test.cc node/wakeup_probe_test.cc

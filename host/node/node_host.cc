@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <chrono>
 #include <string>
+#include <string_view>
 #include <utility>
 
 #include "host/common/memory_budget.h"
@@ -58,6 +59,27 @@ bool IsWayBackLost(const KernelView& kernel) {
          kernel.users().FindRole(migration::kCopyRole) == nullptr;
 }
 
+// Returns the closed prefix that has refused `request`, or an empty text. A search is left out, because a person makes it.
+std::string_view FindRefusingPrefix(const KernelView& kernel, const kw_request& request) {
+  constexpr size_t kLeaseLookupsMax = 256;
+  const ClosedPrefixes& closed = kernel.closed_prefixes();
+  std::string cursor;
+  switch (request.kind) {
+    case KW_REQ_RANGE: {
+      const kw_range& range = reinterpret_cast<const kw_range_request&>(request).range;
+      return closed.FindEnclosing(ToView(range.key), ToView(range.end));
+    }
+    case KW_REQ_TXN:
+      return closed.FindRefusing(reinterpret_cast<const kw_txn_request&>(request).txn);
+    case KW_REQ_LEASE_REVOKE: {
+      const int64_t lease = reinterpret_cast<const kw_lease_request&>(request).id;
+      return closed.FindHoldingLease(kernel.keys().index(), lease, &cursor, kLeaseLookupsMax).value_or("");
+    }
+    default:
+      return {};
+  }
+}
+
 void NameMembersInLogs(const Membership& membership) {
   for (const auto& [id, member] : membership.members()) NameMemberInLogs(id, member.name);
 }
@@ -70,7 +92,7 @@ NodeHost::NodeHost(const Kernel& kernel, const Dependencies& dependencies)
       freshness_(kernel_.start_id() ^ (uint64_t{1} << 63)),  // The kernel's reads start at that ID.
       reporter_(&kernel.config(), kernel.logger(), deps_.clock, deps_.maybe_observers),
       reports_({&kernel_, &reporter_.slow_requests(), deps_.clock, deps_.presenter, deps_.times, deps_.gate,
-                deps_.recorder, deps_.connections}),
+                deps_.recorder, deps_.connections, deps_.vitals}),
       site_lag_(kernel_.metrics()) {
   Membership initial;  // In a new cluster, peers can connect before the first entry is applied.
   if (initial.Bootstrap(kernel.config().initial_members, kernel.config().cluster_token).ok()) {
@@ -177,7 +199,9 @@ void NodeHost::RecordVitals() {
            confirmed_us_ == 0 ? 0 : (confirmed_us_ * 1000) + (CountTicksPerProbe() * tick_ns),
        .first_unsynced_index = durable_index < kernel_.raft().last_index() ? durable_index + 1 : 0,
        .is_store_stalled = kernel_.published().impairment == KW_IMPAIRED_APPLY_STALLED,
-       .is_way_back_lost = IsWayBackLost(kernel_)});
+       .is_way_back_lost = IsWayBackLost(kernel_),
+       .maybe_closed_prefixes =
+           kernel_.is_partial() ? nullptr : &kernel_.rules().OfKind(KW_RULE_CLOSED_PREFIX)});
 }
 
 void NodeHost::OnTurnEnd(bool is_last) {
@@ -219,6 +243,8 @@ void NodeHost::OnRequestEnded(const kw_request& request, Outcome outcome, const 
   // The memory guard refuses requests in the same way as a rate limit, and has a finding of its own.
   if (outcome.detail != KW_DETAIL_NOT_ADMITTED || !deps_.memory->is_short())
     deps_.vitals->RecordRequest(request, outcome.code, outcome.detail, now_ns, took_ns);
+  if (outcome.detail == KW_DETAIL_PREFIX_CLOSED && !kernel_.is_partial())
+    deps_.vitals->RecordClosedPrefixUse(FindRefusingPrefix(kernel_, request), request.caller, now_ns);
   if (outcome.ok() && maybe_reply != nullptr) clients_.OnRequestSucceeded(request, *maybe_reply);
   // The client's next request must find the gate up to date. Other members follow with their next tick.
   const bool may_add_administrator = request.kind == KW_REQ_AUTH_ENABLE ||
@@ -233,6 +259,12 @@ void NodeHost::OnWatchOpened(uint64_t id, const kw_watch& watch, Outcome outcome
   if (!outcome.ok()) deps_.gate->policy().ForgetWatch(id);
   deps_.gate->RecordWatch(watch, outcome, kernel_.now_ns());
   deps_.vitals->RecordWatch(outcome.code);
+  // A closed prefix refuses a watch as compacted, so only the watch's keys tell the reason.
+  if (outcome.detail == KW_DETAIL_COMPACTED && !kernel_.is_partial()) {
+    const std::string_view prefix =
+        kernel_.closed_prefixes().FindEnclosing(ToView(watch.key), ToView(watch.end));
+    deps_.vitals->RecordClosedPrefixUse(prefix, watch.caller, kernel_.now_ns());
+  }
   if (outcome.ok()) clients_.OnWatchOpened(id, watch.caller);
 }
 

@@ -10,7 +10,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "host/admission/stand_in_requests.h"
+#include "host/reports/closed_prefixes_json.h"
 #include "kernel/base/caller.h"
+#include "kernel/state/key_prefix.h"
 #include "keyway/features.h"
 #include "keyway/member_queries.h"
 #include "limits/rule.h"
@@ -25,6 +27,14 @@ inline constexpr size_t kReportQueriesMax = 32;
 inline constexpr size_t kReportPrefixBytesMax = 1024;
 inline constexpr uint64_t kPartialQueryId = 0;  // No request has this ID.
 inline constexpr size_t kClosedUserBytesMax = 512;
+
+std::string DescribeClosedPrefixes(const KernelView& kernel, const Vitals& vitals) {
+  if (kernel.is_partial()) return "";
+  return FormatClosedPrefixFields(
+      kernel.rules().OfKind(KW_RULE_CLOSED_PREFIX), vitals.closed_prefix_clients(),
+      [&kernel](std::string_view prefix) { return SumPrefix(kernel.keys().index(), prefix).keys; },
+      kernel.now_ns());
+}
 
 }  // namespace
 
@@ -157,10 +167,11 @@ std::function<std::string()> MemberReports::BeginAnswer(bool is_for_admin, std::
   }
   const bool has_top = is_for_admin && query.starts_with(kTopQuery);
   const std::string top = has_top ? parts_.gate->FormatTopJson(query.substr(kTopQuery.size())) : "";
+  const std::string closed = is_for_admin ? DescribeClosedPrefixes(*parts_.kernel, *parts_.vitals) : "";
   Arena arena;
   ReportWriter writer = parts_.presenter->BeginReport(
       {is_for_admin, query, parts_.clock->WallNs() / 1'000'000, parts_.kernel->published().revision,
-       parts_.kernel->MakeStatus(&arena), &parts_.slow_requests->newest_first(), top});
+       parts_.kernel->MakeStatus(&arena), &parts_.slow_requests->newest_first(), top, closed});
   // Collecting takes a lock and asks the file system for free space.
   return [metrics = parts_.kernel->metrics(), writer = std::move(writer)] {
     std::string report;

@@ -30,6 +30,7 @@
 #include "host/plugins/recorder_slot.h"
 #include "host/reports/node_presenter.h"
 #include "host/telemetry/slow_requests.h"
+#include "host/telemetry/vitals.h"
 #include "host/times/time_keeper.h"
 #include "kernel/api/kernel.h"
 #include "kernel/base/clock.h"
@@ -50,6 +51,7 @@ class MemberReports {
     admission::Gate* gate;
     const RecorderSlot* recorder;
     const ConnectionSources* connections;
+    const Vitals* vitals;
   };
   explicit MemberReports(const Parts& parts) : parts_(parts) {}
 

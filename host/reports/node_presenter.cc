@@ -12,7 +12,7 @@ namespace keyway {
 namespace {
 
 // Returns whether `addition` leaves room for the shortest ending of a report.
-bool FitsInReport(const std::string& report, const std::string& addition) {
+bool FitsInReport(const std::string& report, std::string_view addition) {
   constexpr std::string_view kEnding = R"(,"metrics":[]})";
   return report.size() + addition.size() + kEnding.size() <= kReportBytesMax;
 }
@@ -33,6 +33,7 @@ ReportWriter NodePresenter::BeginReport(const ReportFacts& facts) const {
     const std::string field = absl::StrCat(",", QuoteJson(name), ":", write(facts.is_for_admin));
     if (FitsInReport(report, field)) report += field;
   }
+  if (FitsInReport(report, facts.closed_prefix_fields)) report += facts.closed_prefix_fields;
   return [report = std::move(report),
           prefixes = std::string(facts.metric_prefixes)](std::span<const kw_sample> samples) {
     const std::string metrics = FormatMetricsJson(samples, prefixes);

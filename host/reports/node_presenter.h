@@ -28,6 +28,7 @@ struct ReportFacts {
   const kw_status* status = nullptr;
   const std::deque<core::SlowRequest>* slow_requests = nullptr;  // The newest comes first.
   std::string_view top_json;                                     // The field "top", unless it is empty.
+  std::string_view closed_prefix_fields;                         // See closed_prefixes_json.h.
 };
 
 // Returns a whole report, which peers drop if it exceeds kReportBytesMax. It runs once, on a worker thread.

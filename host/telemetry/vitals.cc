@@ -158,6 +158,10 @@ void Vitals::RecordTick(const Tick& tick) {
   figures_.read_valid_until_ns = tick.read_valid_until_ns;
   figures_.elections = election_times_ns_.size();
   figures_.is_way_back_lost = tick.is_way_back_lost;
+  if (tick.maybe_closed_prefixes == nullptr) return;
+  closed_prefix_clients_.ForgetOld(*tick.maybe_closed_prefixes, now_ns);
+  closed_prefix_count_ = tick.maybe_closed_prefixes->size();
+  closed_prefix_client_count_ = closed_prefix_clients_.CountClients();
 }
 
 Vitals::Figures Vitals::SumSeconds() const {
@@ -268,6 +272,11 @@ void Vitals::WriteMetrics(MetricSink* sink) const {
   sink->Gauge("keyway_admission_blocking_rules",
               "Rules of `keywayctl limit` that block, and have not expired.",
               static_cast<double>(ListBlockingRules().size()));
+  sink->Gauge("keyway_closed_prefixes", "Closed and purged prefixes that this member has applied.",
+              static_cast<double>(closed_prefix_count_));
+  sink->Gauge("keyway_closed_prefix_clients",
+              "Clients that this member refused within the last minute because they use a closed prefix.",
+              static_cast<double>(closed_prefix_client_count_));
 }
 
 }  // namespace keyway

@@ -2,7 +2,7 @@
 //
 // Vitals measures a member's recent past for the rules in lib/doctor: its linearizable reads, the outcomes of its clients'
 // requests, its log and its CPU time. The figures are metrics, so one scrape is enough to judge them. Metrics need no
-// login, so the names of clients and rules appear only among the suspects of an administrator's report.
+// login, so the names of clients and rules appear only in an administrator's report.
 //
 // The class belongs to the core thread, except where noted. A mutex guards the part that other threads use.
 #pragma once
@@ -14,9 +14,11 @@
 #include <map>
 #include <mutex>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
+#include "host/telemetry/closed_prefix_clients.h"
 #include "host/telemetry/episodes.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/metrics.h"
@@ -38,6 +40,8 @@ class Vitals {
     uint64_t first_unsynced_index = 0;  // It is 0 if the whole log is durable.
     bool is_store_stalled = false;
     bool is_way_back_lost = false;  // A migration no longer keeps etcd current.
+    // The rules of the closed prefixes. They are unknown while a snapshot is being installed.
+    const ClosedPrefixClients::Rules* maybe_closed_prefixes = nullptr;
   };
 
   // The arguments must outlive this object.
@@ -61,6 +65,10 @@ class Vitals {
   }
   // Takes the code with which a watch was opened or ended.
   void RecordWatch(int32_t code) { seconds_[newest_].has_failed_watch |= code == KW_UNAVAILABLE; }
+  // Takes a request or a watch that the closed `prefix` has refused. An empty prefix is ignored.
+  void RecordClosedPrefixUse(std::string_view prefix, const kw_caller& caller, uint64_t now_ns) {
+    closed_prefix_clients_.RecordRefusal(prefix, caller, now_ns);
+  }
   void RecordTick(const Tick& tick);
   // [any] Takes the values of the limits by name. Earlier refusals no longer count after a change.
   void SetLimits(const std::map<std::string, std::string>& rules);
@@ -68,6 +76,7 @@ class Vitals {
   // Returns those of "failed_client", "refused_client", "over_quota_client" and "blocking_rule" that exist, as
   // printable text.
   [[nodiscard]] Suspects ListSuspects() const;
+  [[nodiscard]] const ClosedPrefixClients& closed_prefix_clients() const { return closed_prefix_clients_; }
 
  private:
   static constexpr size_t kWindowSeconds = 15;
@@ -136,9 +145,11 @@ class Vitals {
   uint64_t unsynced_index_ = 0, unsynced_ticks_ = 0, outage_ticks_ = 0;
   uint64_t probe_delay_ns_ = 0;  // The time by which late ticks have put off the next read probe.
   bool has_served_ = false;
+  ClosedPrefixClients closed_prefix_clients_;
 
   mutable std::mutex mutex_;  // Guards what follows.
   Figures figures_;
+  size_t closed_prefix_count_ = 0, closed_prefix_client_count_ = 0;
   std::array<Episodes, kSymptomNames.size()> episodes_;
   std::map<std::string, std::string> limits_;
   bool are_limits_new_ = false;

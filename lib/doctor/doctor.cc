@@ -60,6 +60,7 @@ Report Diagnose(const Survey& survey) {
   CheckRestarts(survey, &diagnosis);
   CheckSites(survey, &diagnosis);
   CheckClients(survey, &diagnosis);
+  CheckClosedPrefixes(survey, &diagnosis);
   CheckCapacity(survey, &diagnosis);
   CheckOutcomes(survey, &diagnosis);
   CheckPlugins(survey, &diagnosis);

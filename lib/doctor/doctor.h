@@ -87,6 +87,7 @@ struct Survey {
   keywaypb::ListSettingsResponse settings;        // It is empty for etcd and for releases without settings.
   std::vector<keywaypb::Finding> known_findings;  // Those of one member, which knows since when they exist.
   std::map<std::string, std::string> quota_prefixes;  // Printable, by rule ID. Only root can read them.
+  std::vector<keywaypb::ClosedPrefixStatus> closed_prefixes;  // Only root can read these too.
 };
 
 // How to start a member whose setup is unknown, and where its log is.
@@ -102,7 +103,7 @@ struct Report {
   std::vector<keywaypb::Finding> findings;  // The worst comes first.
   std::vector<keywaypb::Check> checks;
   std::vector<std::string>
-      notes;  // Trouble that has ended, and harmless differences. Each starts with its subject.
+      notes;  // Trouble that has ended, and harmless facts. Each starts with its subject.
 };
 Report Diagnose(const Survey& survey);
 

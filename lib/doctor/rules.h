@@ -23,6 +23,7 @@ void CheckAvailability(const Survey& survey, Diagnosis* diagnosis);
 void CheckRestarts(const Survey& survey, Diagnosis* diagnosis);
 void CheckSites(const Survey& survey, Diagnosis* diagnosis);
 void CheckClients(const Survey& survey, Diagnosis* diagnosis);
+void CheckClosedPrefixes(const Survey& survey, Diagnosis* diagnosis);
 void CheckCapacity(const Survey& survey, Diagnosis* diagnosis);
 void CheckThreads(const Survey& survey, Diagnosis* diagnosis);
 void CheckBackups(const Survey& survey, Diagnosis* diagnosis);

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "codec/messages.h"
+#include "doctor/closed_prefixes.h"
 #include "doctor/doctor.h"
 #include "doctor/report_parser.h"
 #include "doctor/settings.h"
@@ -34,7 +35,7 @@ constexpr std::string_view kReportedMetrics =
     "keyway_snapshot_ etcd_server_snapshot_apply_in_progress_total keyway_scrub_stalled "
     "etcd_network_snapshot_send_inflights_total etcd_network_snapshot_receive_inflights_total "
     "keyway_encryption_ keyway_thread_busy_ratio keyway_thread_cpu_wait_ratio keyway_cpu_ "
-    "keyway_trouble_ keyway_plugin_ keyway_migration_";
+    "keyway_trouble_ keyway_plugin_ keyway_migration_ keyway_closed_prefix";
 
 constexpr std::pair<std::string_view, const char*> kFiguresByMetric[] = {
     {"etcd_debugging_mvcc_keys_total", "keys"},
@@ -120,8 +121,14 @@ void ReadSlowRequest(const ReportJson& from, keywaypb::SlowRequest* out) {
   }
 }
 
+// These combine the parts of the reports that describe the whole cluster.
+struct ReportMergers {
+  doctor::SettingsMerger settings;
+  doctor::ClosedPrefixMerger closed_prefixes;
+};
+
 // Throws ReportJson::exception if the report is malformed.
-void ParseReport(std::string_view text, doctor::ReportParser* parser, doctor::SettingsMerger* settings,
+void ParseReport(std::string_view text, doctor::ReportParser* parser, ReportMergers* mergers,
                  keywaypb::MemberReport* out, doctor::MemberView* view) {
   const ReportJson report = parser->Parse(out->member().id(), text);
   const doctor::ReportParser::Configuration& configuration = parser->GetConfiguration(out->member().id());
@@ -154,24 +161,24 @@ void ParseReport(std::string_view text, doctor::ReportParser* parser, doctor::Se
     if (is_needed && sample.name() != "etcd_debugging_mvcc_keys_total") *out->add_samples() = sample;
   }
   for (const ReportJson& slow : report.at("slow_requests")) ReadSlowRequest(slow, out->add_slow_requests());
-  settings->AddView(out->member().id(), out->member().name(), configuration.settings,
-                    report.value("is_for_admin", false), out->status().raftappliedindex());
+  mergers->closed_prefixes.AddReport(out->member().id(), report);
+  mergers->settings.AddView(out->member().id(), out->member().name(), configuration.settings,
+                            report.value("is_for_admin", false), out->status().raftappliedindex());
 }
 
 // Returns why there is no report, or nothing.
-std::string ReadReport(const kw_member_report& report, doctor::ReportParser* parser,
-                       doctor::SettingsMerger* settings, keywaypb::MemberReport* out,
-                       doctor::MemberView* view) {
+std::string ReadReport(const kw_member_report& report, doctor::ReportParser* parser, ReportMergers* mergers,
+                       keywaypb::MemberReport* out, doctor::MemberView* view) {
   if (report.state != KW_REPORT_OK)
-    settings->AddError(out->member().id(), out->member().name(), DescribeMissingSettings(report));
+    mergers->settings.AddError(out->member().id(), out->member().name(), DescribeMissingSettings(report));
   if (report.state == KW_REPORT_NOT_ASKED) return "not asked, because the cluster's upgrade is not finalized";
   if (report.state != KW_REPORT_OK) return "it sent no report over its peer connection in time";
   keywaypb::MemberReport parsed = *out;
   try {
-    ParseReport(View(report.json), parser, settings, &parsed, view);
+    ParseReport(View(report.json), parser, mergers, &parsed, view);
   } catch (const ReportJson::exception&) {
     *view = {};
-    settings->AddError(out->member().id(), out->member().name(), "its report is malformed");
+    mergers->settings.AddError(out->member().id(), out->member().name(), "its report is malformed");
     return "its report is malformed";
   }
   *out = std::move(parsed);
@@ -245,7 +252,7 @@ void ReadInspection(const kw_reply& reply, doctor::ReportParser* parser,
   survey.cluster_id = reply.cluster_id;
   const std::span members(reply.members, reply.member_count);
   parser->ForgetMembers([&](uint64_t id) { return std::ranges::count(members, id, &kw_member::id) == 0; });
-  doctor::SettingsMerger settings;
+  ReportMergers mergers;
   for (size_t i = 0; i < reply.member_count; ++i) {
     keywaypb::MemberReport* const member = out->add_members();
     FillMember(reply.members[i], member->mutable_member());
@@ -255,7 +262,7 @@ void ReadInspection(const kw_reply& reply, doctor::ReportParser* parser,
       member->set_is_standby(reply.member_sites[i].is_standby != 0);
     }
     doctor::MemberView view;
-    member->set_error(ReadReport(reply.reports[i], parser, &settings, member, &view));
+    member->set_error(ReadReport(reply.reports[i], parser, &mergers, member, &view));
     if (reply.reports[i].state == KW_REPORT_NOT_ASKED) {
       member->set_is_unchecked(true);
       survey.is_partial = true;
@@ -269,7 +276,9 @@ void ReadInspection(const kw_reply& reply, doctor::ReportParser* parser,
     view.clock_ahead_s = member->time_ms() / 1000;
     survey.members.push_back(std::move(view));
   }
-  settings.Finish(&survey.settings);
+  mergers.settings.Finish(&survey.settings);
+  survey.closed_prefixes = mergers.closed_prefixes.Merge();
+  out->mutable_closed_prefixes()->Add(survey.closed_prefixes.begin(), survey.closed_prefixes.end());
   // All reports were made at about the same time, so clocks are compared with this member's own report.
   int64_t own_s = 0;
   for (const doctor::MemberView& view : survey.members) {

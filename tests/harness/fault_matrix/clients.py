@@ -34,6 +34,28 @@ def forgotten_block(scene: Scene) -> Steps:
     scene.follow(finding, "limit remove")
 
 
+@row("closed_prefix_in_use")
+def forgotten_client_of_a_moved_prefix(scene: Scene) -> Steps:
+    """The client only lists and watches, like an API server whose cache has been dropped."""
+    node = scene.start(1).one
+    put(node, b"/blue/job")
+    scene.run_ctl("prefix", "close", "/blue/")
+    client = scene.enter_context(contextlib.closing(FaultyClient(node)))
+    listing = rpc.RangeRequest(key=b"/blue/", range_end=b"/blue0").SerializeToString()
+    create = rpc.WatchCreateRequest(key=b"/blue/", range_end=b"/blue0")
+    watch = rpc.WatchRequest(create_request=create).SerializeToString()
+
+    def list_and_watch() -> None:
+        client.call(b"KV/Range", [listing] * 10)
+        client.call(b"Watch/Watch", [watch], stays_open=True)
+
+    stop = scene.keep_sending(list_and_watch, 0.5)
+    finding = yield Expected("cluster", "^refuses the closed prefix /blue/ to ", client=FAULTY_ADDRESS)
+    assert FAULTY_ADDRESS in scene.follow(finding, "prefix list")
+    scene.expect_advice(finding, "stop it")
+    stop()
+
+
 @row("watches_exhausted")
 def leaked_watches(scene: Scene) -> Steps:
     node = scene.start(1, api_options=['stream_memory_bytes = "2MiB"']).one

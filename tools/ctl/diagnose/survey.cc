@@ -250,8 +250,8 @@ void ReadSettings(const Context& context, Survey* out) {
   out->inspection_error = error;
 }
 
-// Adds what only a member knows: the sites, the suspects and the age of the findings. The leader knows the lag, so it is
-// asked if it answers. etcd does not have the call.
+// Adds what only a member knows: the sites, the closed prefixes, the suspects and the age of the findings. The leader
+// knows the lag, so it is asked if it answers. etcd does not have the call.
 void ReadInspection(const Context& context, Survey* out) {
   const std::vector<const MemberView*> views = ListCurrentMembers(*out);
   if (views.empty()) return;
@@ -264,6 +264,7 @@ void ReadInspection(const Context& context, Survey* out) {
     return;
   }
   out->sites.assign(cluster.sites().begin(), cluster.sites().end());
+  out->closed_prefixes.assign(cluster.closed_prefixes().begin(), cluster.closed_prefixes().end());
   out->known_findings.assign(cluster.findings().begin(), cluster.findings().end());
   for (MemberView& view : out->members) {
     for (const keywaypb::MemberReport& report : cluster.members()) {

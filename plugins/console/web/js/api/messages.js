@@ -108,6 +108,16 @@
  */
 /** @typedef {{name?: string, state?: string, promise?: string, detail?: string}} Check */
 /**
+ * @typedef {object} ClosedPrefix
+ * @property {string} [prefix]
+ * @property {string} [state] "closed", "purged", or "reopened" while a member that lags still has the rule.
+ * @property {string} [revision]
+ * @property {string} [keys]
+ * @property {{user?: string, address?: string, requests?: string, seconds_ago?: string}[]} [clients]
+ * @property {boolean} [has_more_clients]
+ * @property {string[]} [lagging_members]
+ */
+/**
  * @typedef {object} ClusterReport
  * @property {Header} [header]
  * @property {string} [leader]
@@ -116,6 +126,7 @@
  * @property {Alarm[]} [alarms]
  * @property {Finding[]} [findings]
  * @property {Check[]} [checks]
+ * @property {ClosedPrefix[]} [closed_prefixes]
  */
 /** @typedef {{member_id?: string, value?: string, source?: string, file_value?: string, error?: string}} MemberSetting */
 /**

@@ -2,7 +2,7 @@
 // Follows the changes of key ranges. All ranges of a view share one connection.
 import { sleep } from "../lib/tasks.js";
 import { ApiError, Code, hasCode, isTransient, readStream } from "./http.js";
-import { encodeRange, toVersion } from "./keys.js";
+import { encodeRange, readRange, toVersion } from "./keys.js";
 
 /** @import { Version } from "./keys.js" */
 /** @import { WatchResponse } from "./messages.js" */
@@ -32,6 +32,19 @@ export const toCancelError = (response) =>
   new ApiError(Code.INTERNAL, `the server ended the watch: ${response.cancel_reason ?? "no reason given"}`);
 
 /**
+ * A watch inside a closed prefix ends as compacted, however often it resumes. Only a read gets the reason.
+ * @param {KeyRange} range
+ * @param {AbortSignal} signal
+ */
+async function throwIfClosed(range, signal) {
+  try {
+    await readRange({ ...encodeRange(range), count_only: true }, signal);
+  } catch (error) {
+    if (signal.aborted || hasCode(error, Code.FAILED_PRECONDITION)) throw error;
+  }
+}
+
+/**
  * Reports changes until the signal aborts. After a lost connection it resumes where it stopped.
  * @param {KeyRange[]} ranges
  * @param {bigint} startRevision 0 starts now.
@@ -53,6 +66,7 @@ export async function followChanges(ranges, startRevision, signal, watcher) {
       for await (const response of openWatch(requests, signal)) {
         const i = Number(response.watch_id) - 1;
         if (response.compact_revision) {
+          await throwIfClosed(ranges[i], signal);
           nextRevisions[i] = BigInt(response.compact_revision);
           watcher.onGap();
           break;

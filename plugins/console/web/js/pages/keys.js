@@ -1,14 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 // The Keys page: a search form, the tree, and the view that the URL selects.
+import { findClosedPrefix } from "../api/closed.js";
+import { monitor } from "../api/monitor.js";
+import { renderClosedNotice } from "../keys/closed.js";
 import { showCreator, showEditor } from "../keys/editor.js";
 import { showKey } from "../keys/key.js";
+import { renderPath } from "../keys/links.js";
 import { showPrefix } from "../keys/prefix.js";
 import { createSearchForm, showSearch } from "../keys/search.js";
 import { KeyTree } from "../keys/tree.js";
 import { EMPTY } from "../lib/bytes.js";
 import { formatRoute } from "../lib/route.js";
 import { createSignalSequence } from "../lib/tasks.js";
-import { h, setChildren } from "../ui/dom.js";
+import { h, setChildren, updateChildren } from "../ui/dom.js";
+import { reloadView } from "../ui/navigation.js";
 
 /** @import { Route } from "../lib/route.js" */
 
@@ -37,14 +42,25 @@ export function showKeys(container, firstRoute, pageSignal) {
     const prefix = route.getBytes("prefix") ?? EMPTY;
     const view = h("div", { class: "stack" });
     if (pane.contains(document.activeElement)) pane.focus({ preventScroll: true });
-    pane.replaceChildren(view);
+    const selected = key?.length ? key : prefix;
+    const notice = h("div", { class: "closed-notice" }, renderClosedNotice(selected));
+    pane.replaceChildren(notice, view);
     pane.scrollTop = 0;
     // In a narrow window the whole page scrolls, and the tree gives way to a key, a search or a form.
     scrollTo(0, 0);
     container.classList.toggle("has-key", Boolean(key?.length));
     container.classList.toggle("has-task", Boolean(text?.length) || tab === "new");
     search.showRoute(route);
-    tree.select(key?.length ? key : prefix, !key?.length);
+    tree.select(selected, !key?.length);
+    // Reading a key would be refused, and `doctor` would then name this user among the prefix's clients.
+    const isWithheld = Boolean(key?.length && findClosedPrefix(monitor.report, key));
+    const followRule = () => {
+      if (isWithheld && !findClosedPrefix(monitor.report, selected)) return reloadView();
+      updateChildren(notice, renderClosedNotice(selected));
+    };
+    monitor.addEventListener("report", followRule, { signal });
+    if (isWithheld)
+      return setChildren(view, h("header", { class: "detail-header" }, h("h2", {}, renderPath(selected))));
     if (text?.length) showSearch(view, text, route, signal);
     else if (key?.length && tab === "edit") void showEditor(view, key, signal);
     else if (key?.length) showKey(view, key, route, signal);

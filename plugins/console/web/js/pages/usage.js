@@ -17,6 +17,7 @@ import {
   renderStats,
   renderTable,
 } from "../ui/widgets.js";
+import { renderClosedPrefixes } from "../usage/closed.js";
 import { showQuotas } from "../usage/quotas.js";
 
 /** @import { Entry } from "../api/keys.js" */
@@ -158,7 +159,8 @@ export function showUsage(container, route, signal) {
   const createTotals = () => ({ largest: [], entries: 0, keys: 0, bytes: 0, historyBytes: 0, next: "" });
   /** @type {Totals | undefined} */
   let shown;
-  const [stats, quotas, table] = [h("div"), h("div"), h("div")];
+  const [stats, closed, quotas, table] = [h("div"), h("div"), h("div"), h("div")];
+  const showClosed = () => updateChildren(closed, renderClosedPrefixes(prefix));
   const showTotals = () => shown && updateChildren(stats, renderTotals(prefix, shown));
 
   /** @type {(earlier: Totals) => Promise<void>} */
@@ -193,9 +195,12 @@ export function showUsage(container, route, signal) {
       renderButton("Refresh", () => measure(createTotals())),
     ),
     stats,
+    closed,
     quotas,
     renderCard(title, browse, table),
   );
   monitor.addEventListener("report", showTotals, { signal });
+  monitor.addEventListener("report", showClosed, { signal });
+  showClosed();
   void measure(createTotals());
 }

@@ -42,7 +42,10 @@ export function renderNotice(tone, ...content) {
  * @param {unknown} error
  */
 export function describeError(error) {
-  const message = (error instanceof Error ? error.message : String(error)).replace(/^etcdserver: /, "");
+  const message = (error instanceof Error ? error.message : String(error)).replace(
+    /^(etcdserver|keyway): /,
+    "",
+  );
   // A message may start with the name of an option or a file, whose case matters.
   const sentence = message.replace(/^[a-z](?=[a-z]*[:,]?(?: |$))/, (letter) => letter.toUpperCase());
   return renderText(message.endsWith(".") ? sentence : `${sentence}.`);
@@ -59,6 +62,13 @@ export function renderError(error, retry) {
       : "Your roles or an access policy deny";
     return renderEmpty("lock", "No permission", [`${source} this view. `, describeError(error)]);
   }
+  if (hasCode(error, Code.FAILED_PRECONDITION))
+    return renderEmpty(
+      "lock",
+      "The cluster refused this request",
+      describeError(error),
+      retry && renderButton("Retry", retry),
+    );
   if (isTransient(error) && isLeaderless()) {
     return renderEmpty(
       "cluster",
