@@ -36,7 +36,9 @@ add_library(keyway_ctl STATIC
   site/catch_up.cc site/failover.cc site/member_survey.cc site/rejoin.cc site/site_commands.cc site/sites.cc site/switchover.cc
   snapshot/backup_output.cc snapshot/snapshot.cc snapshot/snapshot_encryption.cc snapshot/snapshot_folder.cc
   web/console.cc web/console_calls.cc web/console_connection.cc web/console_server.cc offline/backup_destination.cc
-  ${CMAKE_SOURCE_DIR}/sdk/validator/plugin_options.cc)
+  ${CMAKE_SOURCE_DIR}/sdk/validator/plugin_options.cc
+  prefix/closed_prefixes.cc prefix/prefix_commands.cc prefix/prefix_keys.cc prefix/refused_clients.cc
+  prefix/rule_propagation.cc)
 file(READ setup/install.sh install_script)
 file(READ setup/shared.toml shared_settings)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS setup/install.sh setup/shared.toml)

@@ -27,6 +27,7 @@ void AddCheckCommands(Command* root, const Context* context);        // check pe
 void AddUsageCommand(Command* root, const Context* context);         // usage
 void AddBrowseCommands(Command* root, const Context* context);       // ls, find
 void AddRewindCommand(Command* root, const Context* context);        // rewind
+void AddPrefixCommands(Command* root, const Context* context);       // prefix ...
 void AddConsoleCommand(Command* root, const Context* context);       // console
 void AddDoctorCommand(Command* root, const Context* context);        // doctor
 void AddBundleCommand(Command* root, const Context* context);        // support-bundle

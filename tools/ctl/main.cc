@@ -176,6 +176,7 @@ void AddCommands(Command* root, const Context* context) {
   AddStoreCommands(root, context);
   AddSnapshotCommands(root, context);
   AddMigrateCommand(root, context);
+  AddPrefixCommands(root, context);
   AddClusterCommands(root, context);
   AddSiteCommands(root, context);
   AddSettingsCommands(root, context);

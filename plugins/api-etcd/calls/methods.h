@@ -54,6 +54,10 @@ enum RpcTraits {
   RPC(ListQuotas, "keywaypb.Quotas", "/v3/keyway/quotas/list", kUnary, 0, kManyKeys)                       \
   RPC(SetQuota, "keywaypb.Quotas", "/v3/keyway/quotas/set", kUnary, 0, kSmall)                             \
   RPC(RemoveQuota, "keywaypb.Quotas", "/v3/keyway/quotas/remove", kUnary, 0, kSmall)                       \
+  RPC(ListClosedPrefixes, "keywaypb.Prefixes", "/v3/keyway/prefixes/list", kUnary, kOnLearner, kManyKeys)  \
+  RPC(ClosePrefix, "keywaypb.Prefixes", "/v3/keyway/prefixes/close", kUnary, 0, kSmall)                    \
+  RPC(ReopenPrefix, "keywaypb.Prefixes", "/v3/keyway/prefixes/reopen", kUnary, 0, kSmall)                  \
+  RPC(PurgePrefix, "keywaypb.Prefixes", "/v3/keyway/prefixes/purge", kUnary, 0, kSmall)                    \
   RPC(DemoteMember, "keywaypb.Sites", "/v3/keyway/sites/demote", kUnary, kProposed, kSmall)                \
   RPC(Top, "keywaypb.Limits", "/v3/keyway/top", kUnary, kOnLearner, kOneKey)                               \
   RPC(ListLimits, "keywaypb.Limits", "/v3/keyway/limits/list", kUnary, kOnLearner, kOneKey)                \

@@ -16,6 +16,7 @@
 #include "rpcs/rpc_browse.h"
 #include "rpcs/rpc_inspect.h"
 #include "rpcs/rpc_limits.h"
+#include "rpcs/rpc_prefixes.h"
 #include "rpcs/rpc_quotas.h"
 #include "rpcs/rpc_records.h"
 #include "rpcs/rpc_settings.h"

@@ -32,6 +32,7 @@ READS |= {
     "ListSettings",
     "ListQuotas",
     "ListLimits",
+    "ListClosedPrefixes",
 }
 READS |= {"AuthStatus", "UserList", "UserGet", "RoleList", "RoleGet"}
 FORWARD, BACK = ("cutover", "--yes"), ("cutover", "--yes", "--back")

@@ -26,7 +26,7 @@ constexpr HelpGroup kHelpGroups[] = {
     {"Backup", "snapshot rewind hashkv make-mirror"},
     {"Maintenance", "compaction defrag alarm store"},
     {"Access control", "auth user role quota limit disconnect"},
-    {"Migration", "migrate import export downgrade"},
+    {"Migration", "migrate prefix import export downgrade"},
     {"Development", "demo test-server plugin dist"}};
 
 constexpr char kHelpExamples[] = R"(

@@ -24,9 +24,10 @@ Command* AddYesFlag(Command* command, bool* is_confirmed) {
   return command->Add("yes", is_confirmed, "Do not ask for confirmation after a warning.");
 }
 
-bool ConfirmWarning(const std::string& warning, bool is_confirmed) {
+bool ConfirmWarning(const std::string& warning, bool is_confirmed, WithoutTerminal without_terminal) {
   std::fprintf(stderr, "Warning: %s\n", QuoteForTerminal(warning).c_str());
-  if (is_confirmed || !CanAskOperator()) return true;
+  if (is_confirmed) return true;
+  if (!CanAskOperator()) return without_terminal == WithoutTerminal::kProceed;
   std::fputs("Make this change anyway? [y/N] ", stderr);
   std::string answer;
   return ReadInputLine(&answer) && (answer == "y" || answer == "Y" || answer == "yes");

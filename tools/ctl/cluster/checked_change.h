@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Changes of settings, quotas and limits, which the server first compares with the cluster's state.
+// Changes that need a confirmation. The server first compares those of settings, quotas and limits with the cluster's state.
 #pragma once
 
+#include <cstdint>
 #include <string>
 
 #include "cli/command.h"
@@ -16,8 +17,12 @@ inline constexpr const char* kCanceledText = "canceled. Nothing was changed";
 // Adds the flag --yes, and returns `command`.
 Command* AddYesFlag(Command* command, bool* is_confirmed);
 
-// Prints the warning, and returns whether to go on. It asks on a terminal unless `is_confirmed`. A script always goes on.
-bool ConfirmWarning(const std::string& warning, bool is_confirmed);
+// What a script without --yes does after a warning.
+enum class WithoutTerminal : uint8_t { kProceed, kRefuse };
+
+// Prints the warning, and returns whether to go on. It asks on a terminal unless `is_confirmed`.
+bool ConfirmWarning(const std::string& warning, bool is_confirmed,
+                    WithoutTerminal without_terminal = WithoutTerminal::kProceed);
 
 // Sends the change with a check. If the server has a warning, this sends it again after ConfirmWarning(). Returns the
 // result of the last call.

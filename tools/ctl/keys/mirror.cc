@@ -11,6 +11,7 @@
 #include "output/output.h"
 #include "cli/password.h"
 #include "client/watcher.h"
+#include "prefix/closed_prefixes.h"
 
 namespace keyway::ctl {
 namespace {
@@ -100,6 +101,8 @@ class Mirror {
     while (true) {
       if (const int code = watcher.Next(&response); code != kOk) return source_.Report(code);
       if (response.canceled()) {
+        if (response.compact_revision() != 0 && IsInsideClosedPrefix(&source_, create.key(), create.range_end()))
+          return source_.Report(kError);
         return Fail(kError, response.compact_revision() != 0
                                 ? "etcdserver: mvcc: required revision has been compacted"
                                 : response.cancel_reason());

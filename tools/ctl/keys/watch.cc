@@ -14,6 +14,8 @@
 #include "output/show.h"
 #include "keys/txn_text.h"
 #include "client/watcher.h"
+#include "cli/etcd_names.h"
+#include "prefix/closed_prefixes.h"
 
 namespace keyway::ctl {
 namespace {
@@ -92,7 +94,9 @@ class WatchCommand {
   explicit WatchCommand(const Context& context) : context_(context), client_(context), watcher_(&client_) {}
 
   void Add(const etcdserverpb::WatchCreateRequest& create, const Arguments& command) {
-    commands_[watcher_.Add(create)] = command;
+    const int64_t id = watcher_.Add(create);
+    commands_[id] = command;
+    requests_[id] = create;
   }
 
   int Run(bool is_interactive) {
@@ -121,6 +125,9 @@ class WatchCommand {
       const bool is_compacted = response.compact_revision() != 0;
       std::fprintf(stderr, "watch was canceled (%s)\n",
                    is_compacted ? compacted : response.cancel_reason().c_str());
+      const etcdserverpb::WatchCreateRequest& create = requests_[response.watch_id()];
+      if (is_compacted && ShowsAdvice() && IsInsideClosedPrefix(&client_, create.key(), create.range_end()))
+        Advise("The cause is not a compaction: " + client_.status().text);
     } else if (response.events().empty()) {
       PrintLine("progress notify: " + std::to_string(response.header().revision()));
     }
@@ -172,6 +179,7 @@ class WatchCommand {
   Client client_;
   Watcher watcher_;
   std::map<int64_t, Arguments> commands_;  // What to run, by the number of the watch.
+  std::map<int64_t, etcdserverpb::WatchCreateRequest> requests_;
   std::string input_;
 };
 

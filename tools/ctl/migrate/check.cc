@@ -16,6 +16,7 @@
 #include "output/json.h"
 #include "output/output.h"
 #include "output/quoting.h"
+#include "prefix/closed_prefixes.h"
 #include "rewind/key_pages.h"
 
 namespace keyway::ctl::migrate {
@@ -111,6 +112,9 @@ absl::Status DescribeSource(Cluster* source, CheckFacts* facts) {
   }
   if (const auto limits = ReadLimitRules(source->client().context()); limits && !limits->limits().empty()) {
     facts->keyway_rules.emplace_back("a rate limit (`keywayctl limit list`)");
+  }
+  if (!ReadPrefixRules(&source->client()).prefixes().empty()) {
+    facts->keyway_rules.emplace_back("a closed prefix (`keywayctl prefix list`)");
   }
   return absl::OkStatus();
 }

@@ -17,6 +17,8 @@
 #include "output/output.h"
 #include "output/progress.h"
 #include "offline/recovery_report.h"
+#include "keyway/closed_prefix.h"
+#include "prefix/closed_prefixes.h"
 #include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl {
@@ -110,9 +112,16 @@ bbolt::Layout Finish(ItemReader* item, EtcdFile* file) {
                       is_for_older_etcd ? "3.6.0" : kEtcdVersion);
 }
 
+void AddRule(ItemReader* item, EtcdFile* file, bool warns) {
+  const kw_rule rule{.kind = static_cast<uint32_t>(item->Number()), .name = item->Bytes(), .value = item->Bytes()};
+  file->Add(rule);
+  if (warns && rule.kind == KW_RULE_CLOSED_PREFIX)
+    WarnOfExportedRule(View(rule.name), DecodeClosedPrefix(View(rule.value)).is_purged);
+}
+
 // The items of a member, into a file. `on_item` is called behind each of them, and may return an error text, as this does.
 // It receives the revision of a record, and 0 for other items.
-std::string ReadItems(Keywayd* keywayd, EtcdFile* file, bbolt::Layout* layout,
+std::string ReadItems(Keywayd* keywayd, EtcdFile* file, bbolt::Layout* layout, bool warns,
                       const std::function<std::string(int64_t revision)>& on_item) {
   keywayd->Write("yes\n");
   keywayd->Flush();
@@ -147,7 +156,7 @@ std::string ReadItems(Keywayd* keywayd, EtcdFile* file, bbolt::Layout* layout,
         file->Add(kw_alarm{.member_id = item.Number(), .kind = static_cast<uint32_t>(item.Number())});
         break;
       case 'c':
-        file->Add(kw_rule{.kind = static_cast<uint32_t>(item.Number()), .name = item.Bytes(), .value = item.Bytes()});
+        AddRule(&item, file, warns);
         break;
       case 'k':
         AddRecord(&item, file);
@@ -172,7 +181,7 @@ std::string WriteFile(Keywayd* keywayd, uint64_t revision_count, BackupOutput* o
     Progress measuring(ProgressUnit::kRevisions);
     uint64_t read_count = 0;
     int64_t last_revision = 0;
-    const std::string error = ReadItems(keywayd, &measure, &layout, [&](int64_t revision) {
+    const std::string error = ReadItems(keywayd, &measure, &layout, /*warns=*/true, [&](int64_t revision) {
       if (revision <= last_revision) return std::string();
       last_revision = revision;
       measuring.Report("measuring", ++read_count, revision_count);
@@ -193,7 +202,8 @@ std::string WriteFile(Keywayd* keywayd, uint64_t revision_count, BackupOutput* o
     return error;
   };
   std::string error = output->Open();
-  if (error.empty()) error = ReadItems(keywayd, &file, &again, [&](int64_t) { return write(kWrittenBytes); });
+  if (error.empty())
+    error = ReadItems(keywayd, &file, &again, /*warns=*/false, [&](int64_t) { return write(kWrittenBytes); });
   if (error.empty() && again != layout)
     error = "the member's data changed between two reads. Check the disk, and run the command again";
   if (error.empty()) error = write(0);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "rewind/change_writer.h"
 
+#include <algorithm>
 #include <chrono>
 #include <cstdio>
 #include <span>
@@ -11,6 +12,7 @@
 #include "client/session.h"
 #include "output/progress.h"
 #include "output/quoting.h"
+#include "prefix/closed_prefixes.h"
 #include "rewind/key_pages.h"
 
 namespace keyway::ctl {
@@ -40,6 +42,11 @@ etcdserverpb::TxnRequest MakeGuardedTxn(std::span<const KeyChange> changes) {
   return txn;
 }
 
+bool IsInClosedPrefix(const KeyChange& change, const RewindResult& result) {
+  return std::ranges::any_of(result.closed_prefixes,
+                             [&](const std::string& prefix) { return change.key.starts_with(prefix); });
+}
+
 class ChangeWriter {
  public:
   ChangeWriter(Client* client, uint64_t total, bool detaches_leases, RewindResult* result)
@@ -67,6 +74,9 @@ class ChangeWriter {
  private:
   // The guards make it safe to send a transaction again after an unknown outcome.
   Fault Write(std::span<KeyChange> changes) {
+    // The keys are in order, so those of a closed prefix that has just been found are at the front.
+    while (!changes.empty() && IsInClosedPrefix(changes.front(), *result_)) changes = changes.subspan(1);
+    if (changes.empty()) return {};
     etcdserverpb::TxnResponse response;
     int code = client_->SleepUntil(std::chrono::steady_clock::now());  // This only checks for a signal.
     if (code == kOk) code = CallThroughOutage(client_, kTxn, MakeGuardedTxn(changes), &response);
@@ -84,6 +94,8 @@ class ChangeWriter {
     }
     KeyChange& change = changes.front();
     if (code == kOk) return CheckConflict(change);
+    if (IsClosedPrefixRefusal(client_->status()))
+      return SkipClosedPrefix(change, ExplainFailure(code, change));
     if (client_->status().detail() != KW_DETAIL_LEASE_NOT_FOUND || change.head.lease == 0) {
       return ExplainFailure(code, change);
     }
@@ -94,6 +106,20 @@ class ChangeWriter {
     if (detaches_leases_) return Write(changes);
     result_->unwritten_keys.insert(change.key);
     return {};
+  }
+
+  // Finds the closed prefix that has refused the change. Returns `refusal` if there is none any more.
+  Fault SkipClosedPrefix(const KeyChange& change, Fault refusal) {
+    for (size_t at = change.key.find('/'); at != std::string::npos; at = change.key.find('/', at + 1)) {
+      const std::string prefix = change.key.substr(0, at + 1);
+      if (!IsInsideClosedPrefix(client_, prefix, PrefixEnd(prefix))) continue;
+      result_->closed_prefixes.insert(prefix);
+      progress_.Hide();
+      std::fprintf(stderr, "Warning: the closed prefix %s is left alone.\n",
+                   QuoteForTerminal(prefix).c_str());
+      return {};
+    }
+    return refusal;
   }
 
   // A key that is already as planned was written by an attempt whose response was lost, or by another rewind.
@@ -173,7 +199,8 @@ Fault FindVanishedKeys(Client* client, const std::string& prefix, const ChangeLi
   if (Fault fault = pages.ReadNext(&current); fault.code != kOk) return fault;
   return changes.ForEach([&](const KeyChange& change) {
     const bool is_put = change.head.kind == KeyChange::kCreate || change.head.kind == KeyChange::kChange;
-    if (!is_put || result->unwritten_keys.contains(change.key)) return Fault{};
+    if (!is_put || result->unwritten_keys.contains(change.key) || IsInClosedPrefix(change, *result))
+      return Fault{};
     while (!current.key().empty() && current.key() < change.key) {
       if (Fault fault = pages.ReadNext(&current); fault.code != kOk) return fault;
     }

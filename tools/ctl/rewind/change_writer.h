@@ -17,7 +17,9 @@ struct RewindResult {
   uint64_t conflicts = 0;
   uint64_t ended_leases = 0;  // The keys whose lease ended after the plan was made.
   std::set<std::string>
-      unwritten_keys;     // The keys that were left alone or skipped for one of these two reasons.
+      unwritten_keys;  // The keys that were left alone or skipped for one of these two reasons.
+  // The closed prefixes that the plan did not know, because listing them needs the role root. They were left alone.
+  std::set<std::string> closed_prefixes;
   uint64_t vanished = 0;  // The written keys that another client has deleted since.
 };
 

@@ -28,6 +28,9 @@ class KeyPages {
   KeyPages(Client* client, const std::string& prefix, int64_t revision, bool keys_only,
            int64_t page_keys_max = 512);
 
+  // Replaces the end of the range. Call it before the first ReadNext().
+  void SetRangeEnd(const std::string& end) { request_.set_range_end(end); }
+
   // Sets `out` to the next key, or clears it at the end. After a fault, the client has the status.
   Fault ReadNext(mvccpb::KeyValue* out);
 

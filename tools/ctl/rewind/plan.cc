@@ -25,12 +25,16 @@ class RewindPlanner {
     for (const std::string& name : scope_.selection.kubernetes_namespaces) {
       if (rest == "namespaces/" + name) plan_->found_namespaces.insert(name);
     }
+    KeyChange change;
+    change.key = scope_.to_prefix + std::string(rest);
+    if (const keywaypb::PrefixRule* const rule = FindEnclosingRule(scope_.closed_prefixes, change.key)) {
+      plan_->closed_prefixes.insert(rule->prefix());
+      return {};
+    }
     if (maybe_current != nullptr && IsNewerThanBackup(maybe_earlier, *maybe_current)) {
       ++plan_->kept_keys;
       return {};
     }
-    KeyChange change;
-    change.key = scope_.to_prefix + std::string(rest);
     if (maybe_current != nullptr) change.head.mod_revision = maybe_current->mod_revision();
     if (maybe_earlier != nullptr) return PlanWrite(*maybe_earlier, maybe_current, std::move(change));
     change.head.kind = KeyChange::kDelete;

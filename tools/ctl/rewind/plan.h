@@ -10,6 +10,7 @@
 
 #include "client/client.h"
 #include "keys/kv.h"
+#include "prefix/closed_prefixes.h"
 #include "rewind/change_list.h"
 #include "rewind/selection.h"
 
@@ -23,6 +24,7 @@ struct RewindScope {
   bool detaches_leases = false;
   // If the earlier keys are older than requested, this is the requested revision. Otherwise it is 0.
   int64_t missed_revision = 0;
+  PrefixRules closed_prefixes;  // No change is planned inside them.
 };
 
 struct RewindPlan {
@@ -31,6 +33,7 @@ struct RewindPlan {
   uint64_t unchanged_keys = 0;  // Those of them that need no write.
   uint64_t lost_leases = 0;     // Those of them whose lease has ended.
   uint64_t kept_keys = 0;  // Keys that existed at `missed_revision`, and that the older state must not undo.
+  std::set<std::string> closed_prefixes;   // Those that have a selected key in either state.
   std::set<std::string> found_namespaces;  // The selected namespaces whose own key exists in either state.
 };
 

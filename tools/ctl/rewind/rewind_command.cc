@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <memory>
+#include <set>
 #include <string>
 #include <thread>
 #include <utility>
@@ -96,7 +97,7 @@ Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
 // One run of the command.
 class Rewinder {
  public:
-  Rewinder(const Context& context, const RewindFlags& flags) : client_(context), flags_(flags) {}
+  Rewinder(const Context& context, RewindFlags flags) : client_(context), flags_(std::move(flags)) {}
 
   int Run() {
     Fault fault = MakePlan();
@@ -128,6 +129,9 @@ class Rewinder {
     request.set_count_only(true);
     etcdserverpb::RangeResponse now;
     if (const int code = client_.Call(kRange, request, &now); code != kOk) {
+      if (IsClosedPrefixRefusal(client_.status())) {
+        return {code, "cannot rewind " + NamePrefix(flags_.scope.to_prefix) + ": " + client_.status().text};
+      }
       return {code,
               "cannot read " + NamePrefix(flags_.scope.to_prefix) + ": " + client_.ErrorWithSilentMembers()};
     }
@@ -144,6 +148,7 @@ class Rewinder {
     }
     // Backups have no permissions of their own, so this also checks that the caller may read the destination.
     if (Fault fault = ReadHeader(); fault.code != kOk) return fault;
+    flags_.scope.closed_prefixes = ReadPrefixRules(&client_);
 
     if (!flags_.history.empty()) return PlanFromBackups(past);
     // After a restore, the store can have the same revision as a named file, with other data.
@@ -293,10 +298,14 @@ class Rewinder {
       Say(CountKeys(plan_.kept_keys) +
           " will be left alone: written before that time, but after the backup.");
     }
+    for (const std::string& prefix : plan_.closed_prefixes) {
+      Say("The closed prefix " + QuoteForTerminal(prefix) +
+          " will be left alone. If it has moved, rewind it in its new cluster.");
+    }
     if (scope.prefix.ends_with('/') && !scope.to_prefix.ends_with('/')) {
       Say("Warning: the prefix ends with a slash, but --to-prefix does not.");
     }
-    if (plan_.earlier_keys == 0 && plan_.kept_keys == 0) {
+    if (plan_.earlier_keys == 0 && plan_.kept_keys == 0 && plan_.closed_prefixes.empty()) {
       Say(std::string("Warning: at that revision, no key had this prefix") +
           (scope.selection.IsEverything() ? "." : " and was selected."));
     }
@@ -382,6 +391,8 @@ class Rewinder {
       }
       return json;
     };
+    std::set<std::string> closed = plan_.closed_prefixes;
+    closed.insert(result_.closed_prefixes.begin(), result_.closed_prefixes.end());
     PrintJson({{"revision", revision_},
                {"source", is_from_backups_ ? "backups" : "history"},
                {"previous_revision", header_.revision()},
@@ -389,12 +400,13 @@ class Rewinder {
                {"written", to_json(result_.written)},
                {"unchanged", plan_.unchanged_keys},
                {"ended_leases", plan_.lost_leases + result_.ended_leases},
+               {"closed_prefixes", closed.size()},
                {"conflicts", result_.conflicts},
                {"vanished", result_.vanished}});
   }
 
   Client client_;
-  const RewindFlags& flags_;
+  RewindFlags flags_;
   uint64_t time_us_ = 0;  // It is 0 with --revision.
   int64_t revision_ = 0;
   bool is_from_backups_ = false;
@@ -409,7 +421,7 @@ int RunRewind(const Context& context, RewindFlags flags, const Arguments& argume
   if (context.flags.write_out == "fields" || context.flags.write_out == "protobuf")
     return FailForm(context.flags);
   UseKeysOfConfig(flags.config_file);
-  return Rewinder(context, flags).Run();
+  return Rewinder(context, std::move(flags)).Run();
 }
 
 }  // namespace

@@ -19,6 +19,7 @@
 #include "output/progress.h"
 #include "backup/read/remote_backup.h"
 #include "output/show.h"
+#include "prefix/closed_prefixes.h"
 #include "snapshot/snapshot_encryption.h"
 #include "snapshot/snapshot_folder.h"
 
@@ -319,6 +320,11 @@ int RunSave(const Context& context, const SaveFlags& flags) {
   if (!source.doubt.empty()) WarnOfStaleSource(context, source);
   if (keys == nullptr && !needs_consent && !flags.is_quiet && IsEncryptedMember(context, source.endpoint))
     WarnOfClearText(flags.file, flags.is_export ? kClearExportRemedy : "");
+  if (flags.is_export) {
+    Client client(AllowLocalLogin(context), {source.endpoint});
+    const PrefixRules rules = ReadPrefixRules(&client, /*is_serializable=*/true);
+    for (const keywaypb::PrefixRule& rule : rules.prefixes()) WarnOfExportedRule(rule.prefix(), rule.is_purged());
+  }
   if (output.is_stdout() || flags.is_quiet) return kOk;
   PrintLine("Snapshot saved at " + flags.file);
   if (RunsAsEtcdTool() && !download.server_version().empty()) {

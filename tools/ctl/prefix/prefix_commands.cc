@@ -1,0 +1,452 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// prefix close, list, checksum, reopen and purge: the commands that move a prefix out of a cluster.
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <cstdio>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "client/own_calls.h"
+#include "cluster/checked_change.h"
+#include "cluster/quota.h"
+#include "commands.h"
+#include "keyway/closed_prefix.h"
+#include "output/progress.h"
+#include "output/quoting.h"
+#include "output/show.h"
+#include "prefix/prefix_keys.h"
+#include "prefix/refused_clients.h"
+#include "prefix/rule_propagation.h"
+
+namespace keyway::ctl {
+namespace {
+
+constexpr Method<keywaypb::ClosePrefixRequest, keywaypb::ClosePrefixResponse> kClosePrefix{
+    "/keywaypb.Prefixes/ClosePrefix"};
+constexpr Method<keywaypb::ReopenPrefixRequest, keywaypb::ReopenPrefixResponse> kReopenPrefix{
+    "/keywaypb.Prefixes/ReopenPrefix"};
+constexpr Method<keywaypb::PurgePrefixRequest, keywaypb::PurgePrefixResponse> kPurgePrefix{
+    "/keywaypb.Prefixes/PurgePrefix"};
+
+// A member waits up to 3 s for the reports of the others. A shorter request could not name a silent one.
+constexpr std::chrono::seconds kPrefixRequestTimeoutMin{5};
+// The time of a purge grows with its keys, so it gets this long unless --command-timeout is given.
+constexpr std::chrono::minutes kPurgeTimeout{10};
+constexpr char kSplitPage[] = "/usr/share/doc/keyway/operate/split-cluster.md";
+
+struct PrefixFlags {
+  int64_t revision = 0;
+  bool is_confirmed = false;
+};
+
+void WarnAboutPrefix(const std::string& text) {
+  std::fflush(stdout);
+  std::fprintf(stderr, "Warning: %s\n", text.c_str());
+}
+
+std::string ShowKeyCount(std::optional<int64_t> count) {
+  if (!count.has_value()) return "an unknown number of keys";
+  return absl::StrCat(*count, *count == 1 ? " key" : " keys");
+}
+
+int CheckPrefixOutputFormat(const Flags& flags) {
+  return flags.write_out == "fields" || flags.write_out == "protobuf" ? FailForm(flags) : kOk;
+}
+
+// Checks the arguments of a command that takes prefixes, and removes repeated ones.
+int CheckPrefixArguments(const Context& context, const std::string& verb, Arguments* prefixes) {
+  if (prefixes->empty() || std::ranges::count(*prefixes, "") != 0) {
+    return Fail(kBadArguments,
+                absl::StrCat("prefix ", verb, " needs at least one prefix, and none may be empty. ",
+                             "Example: keywayctl prefix ", verb, " /registry/pods/"));
+  }
+  if (const auto bad = std::ranges::find_if_not(*prefixes, IsClosablePrefix); bad != prefixes->end()) {
+    std::string command = "keywayctl prefix " + verb;
+    for (const std::string& prefix : *prefixes) {
+      const std::string word = IsClosablePrefix(prefix) ? prefix : prefix + "/";
+      const bool is_plain = word.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789/._-") == word.npos;
+      command += " " + (is_plain ? word : QuoteForShell(word));
+    }
+    return Fail(kBadArguments,
+                absl::StrCat("the prefix ", QuoteForTerminal(*bad),
+                             " must end with \"/\", or it would also cover longer names. Run: ", command));
+  }
+  std::ranges::sort(*prefixes);
+  prefixes->erase(std::ranges::unique(*prefixes).begin(), prefixes->end());
+  return CheckPrefixOutputFormat(context.flags);
+}
+
+Context AllowForReports(Context context) {
+  context.command_timeout =
+      std::max<std::chrono::nanoseconds>(context.command_timeout, kPrefixRequestTimeoutMin);
+  return context;
+}
+
+// One run of close, reopen, purge or list.
+class PrefixCommand {
+ public:
+  PrefixCommand(const Context& context, Arguments prefixes)
+      : context_(context), client_(AllowForReports(context)), prefixes_(std::move(prefixes)) {}
+
+  int List() {
+    if (const int code = ReadRules(); code != kOk) return code;
+    RefusedClients refused;
+    if (!rules_.prefixes().empty()) refused.Read(&client_);
+    Json items = Json::array();
+    Table table({"PREFIX", "STATE", "CLOSED AT REVISION", "KEYS", "REFUSED CLIENTS"});
+    for (const keywaypb::PrefixRule& rule : rules_.prefixes()) {
+      const std::optional<int64_t> count = CountPrefixKeys(&client_, rules_, rule.prefix());
+      items.push_back(DescribePrefix(rule.prefix(), count));
+      items.back()["clients"] = refused.FormatJson(rule.prefix());
+      const std::string clients = refused.FormatText(rule.prefix());
+      table.Add({QuoteForTerminal(rule.prefix()), NameState(rule.prefix()), std::to_string(rule.revision()),
+                 count.has_value() ? std::to_string(*count) : "unknown", clients.empty() ? "none" : clients});
+    }
+    if (context_.flags.is_json()) {
+      PrintJson({{"header", ToJson(rules_.header())}, {"prefixes", items}});
+    } else {
+      Print(context_.flags.wants_table(true) ? table.ToString() : table.ToLines());
+    }
+    if (!refused.gap().empty()) WarnAboutPrefix(refused.gap());
+    return kOk;
+  }
+
+  int Close() {
+    if (const int code = ReadRules(); code != kOk) return code;
+    if (const int code = ChangeAll(&client_, kClosePrefix, "close"); code != kOk) return code;
+    return Finish(
+        "The prefixes are closed, but a lagging member can still serve stale reads and watches. Repeat "
+        "this command when it has caught up, or stop it and remove it with `keywayctl member remove ID`",
+        {"closed", "purged"}, [&](const std::string& prefix, std::optional<int64_t> count) {
+          const keywaypb::PrefixRule& rule = *FindPrefixRule(rules_, prefix);
+          Say(absl::StrCat("Closed ", QuoteForTerminal(prefix), " at revision ", rule.revision(),
+                           rule.is_purged() ? ". It is purged." : ", with " + ShowKeyCount(count) + "."));
+          if (count != 0 || rule.is_purged()) return;
+          WarnAboutPrefix(QuoteForTerminal(prefix) +
+                          " has no keys. Check its spelling with `keywayctl ls`. `keywayctl prefix "
+                          "reopen` removes a wrong rule.");
+          WarnAboutWildcard(prefix, "Name each prefix separately");
+        });
+  }
+
+  int Reopen(bool is_confirmed) {
+    if (const int code = ReadRules(); code != kOk) return code;
+    // An interrupted run may have reopened some of the prefixes.
+    const auto has_rule = [&](const std::string& prefix) {
+      return FindPrefixRule(rules_, prefix) != nullptr;
+    };
+    if (std::ranges::none_of(prefixes_, has_rule))
+      return FailWithoutRule(prefixes_.front(), "Reopen that prefix");
+    for (const std::string& prefix : prefixes_) WarnBeforeReopening(prefix);
+    if (const int code =
+            Confirm("if any client has read from the new cluster, reopening makes two copies that "
+                    "diverge, and informers that come back to this cluster silently miss changes.",
+                    is_confirmed);
+        code != kOk) {
+      return code;
+    }
+    if (const int code = ChangeAll(&client_, kReopenPrefix, "reopen"); code != kOk) return code;
+    return Finish(
+        "The rules are removed, but a lagging member can refuse reads and watches until it has caught "
+        "up. Check it with `keywayctl doctor`",
+        {"open"}, [&](const std::string& prefix, std::optional<int64_t> count) {
+          Say(absl::StrCat("Reopened ", QuoteForTerminal(prefix), ", with ", ShowKeyCount(count), "."));
+          for (const keywaypb::PrefixRule& rule : rules_.prefixes()) {
+            if (!prefix.starts_with(rule.prefix()) && !rule.prefix().starts_with(prefix)) continue;
+            WarnAboutPrefix(QuoteForTerminal(rule.prefix()) + " overlaps it, and is still closed.");
+          }
+        });
+  }
+
+  int Purge(bool is_confirmed, bool has_timeout) {
+    if (const int code = ReadRules(); code != kOk) return code;
+    for (const std::string& prefix : prefixes_) {
+      if (FindPrefixRule(rules_, prefix) == nullptr)
+        return FailWithoutRule(prefix, "Purge that prefix, or close this one first");
+    }
+    RefusedClients refused;
+    refused.Read(&client_);
+    for (const std::string& prefix : prefixes_) {
+      const std::optional<int64_t> count = CountPrefixKeys(&client_, rules_, prefix);
+      if (!count.has_value())
+        return FailCall(kError, client_, "cannot count the keys of " + QuoteForTerminal(prefix));
+      deleted_keys_[prefix] = *count;
+      WarnAboutPrefix(absl::StrCat("this permanently deletes ", ShowKeyCount(count), " under ",
+                                   QuoteForTerminal(prefix), "."));
+      const std::string clients = refused.FormatText(prefix);
+      if (!clients.empty())
+        WarnAboutPrefix("these clients have recently tried to use it here: " + clients + ".");
+    }
+    if (!refused.gap().empty()) WarnAboutPrefix(refused.gap());
+    if (const int code =
+            Confirm("after a purge, there is no way back to this cluster. Make sure that the new "
+                    "cluster serves these keys and has a backup.",
+                    is_confirmed);
+        code != kOk) {
+      return code;
+    }
+    Context patient = client_.context();
+    if (!has_timeout) patient.command_timeout = kPurgeTimeout;
+    patient.shared_token = client_.token();
+    Client client(patient);
+    if (const int code = ChangeAll(&client, kPurgePrefix, "purge"); code != kOk) return code;
+    return Finish(
+        "The prefixes are purged, but a lagging member keeps their keys until it has caught up. Repeat "
+        "this command then, or remove the member with `keywayctl member remove ID`",
+        {"purged"}, [&](const std::string& prefix, std::optional<int64_t> /*count*/) {
+          Say(absl::StrCat("Purged ", ShowKeyCount(deleted_keys_[prefix]), " under ",
+                           QuoteForTerminal(prefix), ". The prefix stays closed."));
+        });
+  }
+
+ private:
+  using PrintResult = std::function<void(const std::string& prefix, std::optional<int64_t> count)>;
+
+  void Say(const std::string& line) const {
+    if (!context_.flags.is_json()) PrintLine(line);
+  }
+
+  static int FailCall(int code, const Client& client, const std::string& what) {
+    const std::string lack = absl::StrCat(
+        "cannot close a prefix. Upgrade Keyway to 0.8 or later, or stop all writers instead. See ",
+        kSplitPage);
+    return Fail(code, what + ": " + ExplainOwnCall(client, lack));
+  }
+
+  [[nodiscard]] int FailWithoutRule(const std::string& prefix, const std::string& advice) const {
+    const keywaypb::PrefixRule* const outer = FindEnclosingRule(rules_, prefix);
+    if (outer == nullptr) {
+      return Fail(
+          kError,
+          QuoteForTerminal(prefix) +
+              " is not closed, so nothing was changed. Check `keywayctl prefix list` and --endpoints");
+    }
+    return Fail(kError, absl::StrCat(QuoteForTerminal(prefix),
+                                     " has no rule of its own, but lies inside the closed prefix ",
+                                     QuoteForTerminal(outer->prefix()), ". ", advice));
+  }
+
+  int ReadRules() {
+    const int code = client_.Call(kListClosedPrefixes, {}, &rules_);
+    return code == kOk ? kOk : FailCall(code, client_, "cannot read the closed prefixes");
+  }
+
+  [[nodiscard]] std::string NameState(const std::string& prefix) const {
+    const keywaypb::PrefixRule* const rule = FindPrefixRule(rules_, prefix);
+    if (rule == nullptr) return "open";
+    return rule->is_purged() ? "purged" : "closed";
+  }
+
+  [[nodiscard]] Json DescribePrefix(const std::string& prefix, std::optional<int64_t> count) const {
+    keywaypb::PrefixRule name;
+    name.set_prefix(prefix);
+    Json json = ToJson(name);
+    json["state"] = NameState(prefix);
+    if (const keywaypb::PrefixRule* const rule = FindPrefixRule(rules_, prefix))
+      json["revision"] = rule->revision();
+    if (count.has_value()) json["keys"] = *count;
+    if (const auto deleted = deleted_keys_.find(prefix); deleted != deleted_keys_.end())
+      json["deleted"] = deleted->second;
+    return json;
+  }
+
+  void WarnBeforeReopening(const std::string& prefix) {
+    const std::string name = QuoteForTerminal(prefix);
+    if (NameState(prefix) == "open") return WarnAboutPrefix(name + " is not among the closed prefixes.");
+    // The purge of a wider prefix also empties the closed prefixes inside it.
+    const bool is_purged = std::ranges::any_of(rules_.prefixes(), [&](const keywaypb::PrefixRule& rule) {
+      return rule.is_purged() && prefix.starts_with(rule.prefix());
+    });
+    if (is_purged) {
+      WarnAboutPrefix(name +
+                      " is purged. Clients would see it as empty, as if every object had been deleted.");
+    } else if (CountPrefixKeys(&client_, rules_, prefix) == 0) {
+      WarnAboutPrefix(name + " has no keys. Clients would see it as empty.");
+    }
+  }
+
+  // The operator may take long to answer, and the answer holds only for the rules that the warnings describe.
+  int Confirm(const std::string& warning, bool is_confirmed) {
+    if (!ConfirmWarning(warning, is_confirmed, WithoutTerminal::kRefuse)) {
+      return Fail(kError, absl::StrCat(kCanceledText, ". To confirm without a terminal, add --yes"));
+    }
+    const PrefixRules before = std::exchange(rules_, {});
+    if (const int code = ReadRules(); code != kOk) return code;
+    for (const std::string& prefix : prefixes_) {
+      const auto encode = [&](const PrefixRules& rules) {
+        const keywaypb::PrefixRule* const rule = FindPrefixRule(rules, prefix);
+        return rule == nullptr ? std::string() : rule->SerializeAsString();
+      };
+      if (encode(before) == encode(rules_)) continue;
+      return Fail(kError, "another command has changed " + QuoteForTerminal(prefix) +
+                              " meanwhile, so nothing was changed. Check `keywayctl prefix list`");
+    }
+    return kOk;
+  }
+
+  // Each change is idempotent, so it is sent again after an unknown outcome.
+  template <typename Request, typename Response>
+  int ChangeAll(Client* client, const Method<Request, Response>& method, const std::string& verb) {
+    Progress progress;
+    progress.Report("changing the rules");
+    std::vector<std::string> done;
+    for (const std::string& prefix : prefixes_) {
+      Request request;
+      request.set_prefix(prefix);
+      Response ignored;
+      RetryPolicy policy = RetryPolicy::Persistent(client->Timeout());
+      const int code = client->Call(method, request, &ignored, &policy);
+      // Only a reopening can end with NOT_FOUND and have its result. Finish() checks the state in any case.
+      if (code != kOk && client->status().code != KW_NOT_FOUND) {
+        progress.Hide();
+        if (!done.empty()) WarnAboutPrefix("the change is already in force for " + Joined(done, ", ") + ".");
+        if (ClassifyFailure(client->status()) == FailureKind::kUnknownOutcome)
+          WarnAboutPrefix("the change may still take effect. It is safe to repeat the command.");
+        return FailCall(code, *client, "cannot " + verb + " " + QuoteForTerminal(prefix));
+      }
+      done.push_back(QuoteForTerminal(prefix));
+    }
+    return kOk;
+  }
+
+  // Waits for all members, checks that each prefix has one of `states`, and prints the result.
+  int Finish(const std::string& lag_advice, const std::vector<std::string>& states,
+             const PrintResult& print) {
+    const RulePropagation result =
+        AwaitRulePropagation(&client_, std::chrono::steady_clock::now() + context_.command_timeout);
+    if (result.member_count == 0) {
+      return Fail(kError, "the change is in force, but it is unknown which members have applied it: " +
+                              result.error + ". Check `keywayctl doctor`, and repeat the command");
+    }
+    rules_ = result.rules;
+    for (const std::string& prefix : prefixes_) {
+      if (std::ranges::count(states, NameState(prefix)) != 0) continue;
+      return Fail(kError,
+                  absl::StrCat("another command has changed ", QuoteForTerminal(prefix), ", which is now ",
+                               NameState(prefix), ". Check `keywayctl prefix list`"));
+    }
+    Json json = {{"header", ToJson(rules_.header())},
+                 {"prefixes", Json::array()},
+                 {"members", result.member_count},
+                 {"lagging_members", Json::array()}};
+    for (const std::string& prefix : prefixes_) {
+      const std::optional<int64_t> count = CountPrefixKeys(&client_, rules_, prefix);
+      json["prefixes"].push_back(DescribePrefix(prefix, count));
+      print(prefix, count);
+    }
+    std::string lines;
+    for (const LaggingMember& member : result.lagging) {
+      json["lagging_members"].push_back(
+          {{"name", member.name}, {"id", member.id}, {"reason", member.reason}});
+      absl::StrAppend(&lines, "\n  ", member.name.empty() ? "A new member" : QuoteForTerminal(member.name),
+                      " (ID ", member.id, ") ", member.reason, ".");
+    }
+    if (context_.flags.is_json()) PrintJson(json);
+    if (!lines.empty()) {
+      return Fail(kError,
+                  absl::StrCat(result.lagging.size(), " of ", result.member_count,
+                               " members did not confirm the change within ",
+                               Duration(context_.command_timeout), ":", lines, "\n  ", lag_advice, "."));
+    }
+    Say(result.member_count == 1
+            ? "The only member has applied the change."
+            : absl::StrCat("All ", result.member_count, " members have applied the change."));
+    return kOk;
+  }
+
+  const Context& context_;
+  Client client_;
+  const Arguments prefixes_;
+  PrefixRules rules_;
+  std::map<std::string, int64_t> deleted_keys_;  // By prefix, as counted before a purge.
+};
+
+int RunPrefixChecksum(const Context& context, int64_t revision, Arguments prefixes) {
+  if (const int code = CheckPrefixArguments(context, "checksum", &prefixes); code != kOk) return code;
+  if (revision < 0) return Fail(kBadArguments, "--rev must not be negative");
+  Client client(context);
+  if (const int code = client.Connect(); code != kOk) return client.Report(code);
+  const PrefixRules rules = ReadPrefixRules(&client);
+  PrefixChecksum checksum;
+  for (const std::string& prefix : KeepOutermostPrefixes(std::move(prefixes))) {
+    const uint64_t count_before = checksum.count();
+    const Fault fault = AddPrefixToChecksum(&client, rules, prefix, &revision, &checksum);
+    if (fault.code != kOk) return Fail(fault.code, fault.text);
+    if (checksum.count() == count_before) WarnAboutPrefix(QuoteForTerminal(prefix) + " has no keys.");
+  }
+  if (context.flags.is_json()) {
+    PrintJson({{"keys", checksum.count()}, {"checksum", checksum.FormatHex()}, {"revision", revision}});
+  } else {
+    PrintLine(checksum.FormatLine(revision));
+  }
+  return kOk;
+}
+
+}  // namespace
+
+void AddPrefixCommands(Command* root, const Context* context) {
+  const auto flags = std::make_shared<PrefixFlags>();
+  Command* const group = root->Add("prefix", "Close a key prefix to move it to another cluster");
+  group->Explain(absl::StrCat("These commands are beta. The procedure is in ", kSplitPage, "."));
+  const auto add_change = [=](const std::string& verb, const char* help,
+                              const std::function<int(PrefixCommand*)>& run) {
+    return group->Add(verb + " <prefix>...", help, [=](Arguments prefixes) {
+      if (const int code = CheckPrefixArguments(*context, verb, &prefixes); code != kOk) return code;
+      PrefixCommand command(*context, std::move(prefixes));
+      return run(&command);
+    });
+  };
+  add_change("close", "Refuse all writes, reads and watches of a prefix", &PrefixCommand::Close)
+      ->Explain(
+          "Each prefix must end with \"/\". The command succeeds only when every member, including learners "
+          "and "
+          "read\nreplicas, has applied the rule. After --command-timeout, it names the members that lag and "
+          "exits "
+          "with 1.\nThe rule is then in force, and the command can be repeated. It needs the role root.");
+  group
+      ->Add("list", "List the closed prefixes and the clients that still use them",
+            [=](const Arguments& arguments) {
+              if (!arguments.empty()) return Fail(kBadArguments, "prefix list accepts no arguments");
+              const int code = CheckPrefixOutputFormat(context->flags);
+              return code == kOk ? PrefixCommand(*context, {}).List() : code;
+            })
+      ->Explain(
+          "The clients are those that any member has refused within the last minute. It needs the role "
+          "root.");
+  group
+      ->Add(
+          "checksum <prefix>...", "Print the number and the checksum of the keys under a prefix",
+          [=](const Arguments& arguments) { return RunPrefixChecksum(*context, flags->revision, arguments); })
+      ->Add("rev", &flags->revision, "Read the keys at this revision. 0 means the current one.")
+      ->Explain(
+          "The checksum covers each key's name, value, revisions, version and lease. Compare it with the "
+          "output "
+          "of\n`snapshot restore --prefix`. The command also works on etcd, and with the role root on a "
+          "closed "
+          "prefix.");
+  AddYesFlag(add_change("reopen", "Let clients use a closed prefix again",
+                        [=](PrefixCommand* command) { return command->Reopen(flags->is_confirmed); }),
+             &flags->is_confirmed)
+      ->Explain(
+          "This is safe only while no client has read from the new cluster. Without a terminal, the command "
+          "needs --yes.");
+  AddYesFlag(add_change("purge", "Permanently delete the keys of a closed prefix",
+                        [=](PrefixCommand* command) {
+                          return command->Purge(flags->is_confirmed, root->IsSet("command-timeout"));
+                        }),
+             &flags->is_confirmed)
+      ->Explain(
+          "The prefix stays closed. The deletion may take up to 10 minutes, unless --command-timeout is "
+          "given."
+          "\nWithout a terminal, the command needs --yes.");
+}
+
+}  // namespace keyway::ctl
