@@ -4,6 +4,7 @@
 #include <iterator>
 
 #include "kernel/state/key_prefix.h"
+#include "keyway/closed_prefix.h"
 #include "keyway/slice.hpp"
 
 namespace keyway::admission {
@@ -150,6 +151,9 @@ void KeyAccesses::AddRequest(const kw_request& request, bool is_admin, std::span
       const auto& rule = CastRequest<kw_rule_request>(request);
       const std::string_view name = View(rule.name);
       if (rule.rule_kind == KW_RULE_QUOTA) AddPrefix(KW_VERB_READ, name.substr(name.find(':') + 1));
+      if (rule.rule_kind == KW_RULE_CLOSED_PREFIX && View(rule.value) == kPurgePrefixValue) {
+        AddPrefix(KW_VERB_DELETE, name);
+      }
       return;
     }
     case KW_REQ_FAILOVER: {

@@ -385,6 +385,14 @@ std::shared_ptr<ReadTask> BeginBrowse(Answer answer, const Kernel& kernel) {
   std::string error;
   KeyMatcher matcher = MakeTextMatcher(answer.As<kw_browse_request>(), &error);
   if (!AdmitBrowse(&answer, kernel, error)) return nullptr;
+  const std::string_view prefix = ToView(answer.As<kw_browse_request>().prefix);
+  const std::string_view closed = kernel.closed_prefixes().FindEnclosing(prefix);
+  // A caller who may read none of the keys does not learn that they are closed.
+  if (!closed.empty() &&
+      CutToReadable(kernel, answer.request().caller, prefix, FindPrefixEnd(prefix)).has_value()) {
+    answer.Fail(Failure(KW_DETAIL_PREFIX_CLOSED), ExplainClosedPrefix(closed));
+    return nullptr;
+  }
   return std::make_shared<FindKeysTask>(std::move(answer), kernel, std::move(matcher));
 }
 

@@ -8,8 +8,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "host/policy/copy_guard.h"
 #include "host/policy/quota_usage.h"
 #include "kernel/state/key_prefix.h"
+#include "keyway/closed_prefix.h"
 #include "keyway/option.h"
 #include "text/duration_warning.h"
 
@@ -109,10 +111,11 @@ void FinishReload(Answer answer, const ReloadResult& result) {
 
 }  // namespace
 
-const RuleRequests::Kind RuleRequests::kKinds[3] = {
+const RuleRequests::Kind RuleRequests::kKinds[4] = {
     {KW_RULE_SETTING, &kFeatureClusterSettings, &RuleRequests::ValidateSetting},
     {KW_RULE_QUOTA, &kFeaturePrefixQuotas, &RuleRequests::ValidateQuota},
     {KW_RULE_LIMIT, &kFeatureClientLimits, &RuleRequests::ValidateLimit},
+    {KW_RULE_CLOSED_PREFIX, &kFeatureClosedPrefixes, &RuleRequests::ValidateClosedPrefix},
 };
 
 const RuleRequests::Kind* RuleRequests::FindKind(Answer* answer, uint32_t kind, bool is_setting_request) {
@@ -191,6 +194,22 @@ void RuleRequests::ValidateLimit(Answer answer, const RuleChange& change) {
   const bool is_in_force = old.has_value() && (old->expires_ms == 0 || old->expires_ms > now_ms);
   const Warnings warnings = FindLimitWarnings(is_in_force ? &*old : nullptr, *rule, answer.request().caller);
   ProposeOrWarn(kernel_, std::move(answer), warnings);
+}
+
+// The kernel decides everything that depends on the other rules, when it applies the change.
+void RuleRequests::ValidateClosedPrefix(Answer answer, const RuleChange& change) {
+  const std::string_view prefix = ToView(change.rule.name);
+  if (change.is_removal) return kernel_.ProposeRuleChange(std::move(answer));
+  if (!IsClosablePrefix(prefix)) {
+    return answer.Fail(Failure(KW_DETAIL_BAD_RULE),
+                       "invalid prefix " + QuotePrefix(prefix) + ": it must end in \"/\"");
+  }
+  if (ToView(change.rule.value) != kClosePrefixValue && !IsPurge(change.rule)) {
+    return answer.Fail(Failure(KW_DETAIL_BAD_RULE),
+                       R"(invalid value for a closed prefix: it must be "closed" or "purged")");
+  }
+  GuardMigrationCopy(kernel_, &answer);
+  if (answer) kernel_.ProposeRuleChange(std::move(answer));
 }
 
 void RuleRequests::CompareOptions(Answer answer, const LiveOptions& before, const LiveOptions& after,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// RuleRequests lists, validates and proposes replicated rules of every kind: cluster settings, quotas and rate limits.
-// It also puts them into force, and serves reloads. It belongs to the core thread.
+// RuleRequests lists, validates and proposes replicated rules of every kind: cluster settings, quotas, rate limits and
+// closed prefixes. It also puts them into force, and serves reloads. It belongs to the core thread.
 #pragma once
 
 #include <cstdint>
@@ -38,13 +38,14 @@ class RuleRequests {
     // Fails or proposes a change that has passed the checks that all kinds share.
     void (RuleRequests::*validate)(Answer answer, const RuleChange& change);
   };
-  static const Kind kKinds[3];
+  static const Kind kKinds[4];
 
   // Fails the request and returns null if it cannot have this kind of rule.
   static const Kind* FindKind(Answer* answer, uint32_t kind, bool is_setting_request);
   void ValidateSetting(Answer answer, const RuleChange& change);
   void ValidateQuota(Answer answer, const RuleChange& change);
   void ValidateLimit(Answer answer, const RuleChange& change);
+  void ValidateClosedPrefix(Answer answer, const RuleChange& change);
   // Measures the store as far as the comparison needs it, and then calls `finish`.
   void CompareOptions(Answer answer, const LiveOptions& before, const LiveOptions& after,
                       std::function<void(Answer, const Warnings&)> finish);

@@ -74,6 +74,7 @@ class KernelView {
   const Upkeep& alarms() const { return state_->upkeep; }
   const Rules& rules() const { return state_->rules; }
   const Quotas& quotas() const { return state_->quotas; }
+  const ClosedPrefixes& closed_prefixes() const { return state_->closed_prefixes; }
   // Visits the prefixes of `key` that have an enforced quota, innermost first, until `visit` returns false.
   void VisitEnforcedPrefixes(std::string_view key, absl::FunctionRef<bool(std::string_view)> visit) const;
 

@@ -283,6 +283,9 @@ void Service::Begin(Answer answer) {
   const bool is_known = answer.request().caller.shown_at <= parts_.state->users.revision();
   if (writes && is_known) return Start(verb, std::move(answer));
   if (verb.begin == nullptr || writes) return Go(verb, std::move(answer));  // It came for that only.
+  if (const std::string_view closed = FindClosedPrefix(*parts_.state, answer.request()); !closed.empty()) {
+    return answer.Fail(Failure(KW_DETAIL_PREFIX_CLOSED), ExplainClosedPrefix(closed));
+  }
   if (verb.counter != nullptr) Add(parts_.self->metrics.*verb.counter, 1);
   std::shared_ptr<ReadTask> task = verb.begin(std::move(answer), *parts_.state);
   if (task != nullptr) reads.Continue(std::move(task));

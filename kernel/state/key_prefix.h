@@ -28,6 +28,9 @@ inline mvcc::KeyTotals SumPrefix(const mvcc::KeyIndex& index, std::string_view p
   return index.SumLive(FindSpan(index, prefix, FindPrefixEnd(prefix)));
 }
 
+// Returns `prefix` in quotes, escaped and shortened so that a message with it fits a kw_error.
+std::string QuotePrefix(std::string_view prefix);
+
 // The cost of one KeyIndex::SumLive(), in visited keys.
 inline constexpr size_t kKeysPerSum = 32;
 

@@ -23,7 +23,7 @@ class KeysRun {
  public:
   using Progress = mvcc::Progress;
 
-  // `command` is a kTxn, kLeaseRevoke or kLeaseExpire. It, the reply and `state` outlive this, and no other change of
+  // `command` is a kTxn, kLeaseRevoke or kLeaseExpire. Its operations, the reply and `state` outlive this, and no other change of
   // the state happens meanwhile. What watches want of previous versions they read themselves: nobody else waits for it.
   KeysRun(State* state, const Proposal& command, Reply* maybe_reply, uint64_t reply_bytes_max = UINT64_MAX)
       : state_(state), lease_(command.lease) {

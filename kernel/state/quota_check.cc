@@ -4,9 +4,7 @@
 #include <algorithm>
 #include <iterator>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/string_view.h"
 #include "kernel/base/bytes.h"
 #include "kernel/state/key_prefix.h"
 
@@ -36,15 +34,8 @@ int64_t FindByteCeiling(const Quota& quota, int64_t key_count, bool creates_keys
 
 // The message must fit a kw_error. It omits the usage, which may include keys that the caller may not read.
 std::string ExplainRefusal(std::string_view scope, const Quota& quota, bool is_about_keys) {
-  constexpr size_t kShownBytesMax = 100;
-  const auto escape = [](std::string_view text) {
-    return absl::CHexEscape(absl::string_view(text.data(), text.size()));
-  };
-  std::string_view shown = scope.substr(0, kShownBytesMax);
-  while (escape(shown).size() > kShownBytesMax) shown.remove_suffix(1);
   const int64_t limit = is_about_keys ? quota.keys_max : quota.bytes_max;
-  return absl::StrCat("storage quota exceeded: prefix \"", escape(shown),
-                      shown.size() < scope.size() ? "..." : "", "\" is limited to ", limit,
+  return absl::StrCat("storage quota exceeded: prefix ", QuotePrefix(scope), " is limited to ", limit,
                       is_about_keys ? " key" : " byte", limit == 1 ? "" : "s",
                       ". Delete keys, or raise the limit with `keywayctl quota set`");
 }

@@ -157,6 +157,7 @@ Outcome State::SetRule(const kw_rule& rule) {
   if (!old_item.empty()) keys_digest.Remove(kTableRules, key, old_item);
   SaveItem(kTableRules, key, EncodeRule(rule), true);
   quotas.Set(rule);
+  closed_prefixes.Set(rule);
   return {};
 }
 
@@ -165,6 +166,7 @@ void State::RemoveRule(const kw_rule& rule) {
   if (!old.has_value()) return;
   SaveItem(kTableRules, MakeRuleKey(rule), EncodeRule(*old), false);
   quotas.Remove(rule);
+  closed_prefixes.Remove(rule);
   rules.Remove(rule);
 }
 

@@ -15,6 +15,7 @@
 #include "kernel/lease/lease_table.h"
 #include "kernel/member/membership.h"
 #include "kernel/mvcc/mvcc.h"
+#include "kernel/state/closed_prefixes.h"
 #include "kernel/state/quotas.h"
 #include "kernel/state/rules.h"
 #include "kernel/state/state_digest.h"
@@ -40,9 +41,10 @@ class State {
   Upkeep upkeep;
   auth::Users users;
   Rules rules;
-  Quotas quotas;            // Derived from `rules`.
-  StateDigest keys_digest;  // Of what the engine has of all but the members once `changes` are written.
-  StoreBatch changes;       // Not given to the engine yet.
+  Quotas quotas;                   // Derived from `rules`.
+  ClosedPrefixes closed_prefixes;  // Derived from `rules`.
+  StateDigest keys_digest;         // Of what the engine has of all but the members once `changes` are written.
+  StoreBatch changes;              // Not given to the engine yet.
 
   // A snapshot comes instead, or has come in part: nobody may read the keys or build upon them.
   bool is_partial = false;

@@ -153,6 +153,7 @@ bool RestoreRule(State* state, std::string_view key, std::string_view value, Mem
   const std::optional<kw_rule> rule = DecodeRule(key, value);
   if (!rule.has_value() || !state->rules.Set(*rule).ok()) return false;
   state->quotas.Set(*rule);
+  state->closed_prefixes.Set(*rule);
   return true;
 }
 void SaveRules(State* state) {
@@ -166,6 +167,7 @@ void SaveRules(State* state) {
 void ClearRules(State* state) {
   state->rules = {};
   state->quotas = {};
+  state->closed_prefixes = {};
 }
 bool BackUpRule(std::string_view key, std::string_view value, BackupPart* part) {
   const std::optional<kw_rule> rule = DecodeRule(key, value);

@@ -62,7 +62,10 @@ void WatchHub::Open(uint64_t id, const kw_watch& watch, Outcome permission, int6
   }
   if (on_open) on_open(id, watch, outcome);
   if (!outcome.ok()) {
-    kw_watch_batch* batch = outbox_.Add(sink, KW_WATCH_CANCELED, watch.ctx, revision_);
+    const bool is_compacted = outcome.detail == KW_DETAIL_COMPACTED && watch.start_revision >= 0;
+    if (is_compacted) outbox_.Add(sink, KW_WATCH_CREATED, watch.ctx, revision_);
+    kw_watch_batch* batch = outbox_.Add(sink, KW_WATCH_CANCELED, watch.ctx, is_compacted ? 0 : revision_);
+    batch->compact_revision = is_compacted ? revision_ : 0;
     batch->code = outcome.code;
     batch->detail = outcome.detail;
     if (outcome.detail == KW_DETAIL_STOPPED && watch.start_revision > 0) {
@@ -170,7 +173,7 @@ bool WatchHub::AskSome(size_t max, PermissionOf permission_of) {
     kw_caller caller = CallerOf(*watch);
     caller.address = ToSlice(watch->caller->first.address);
     const Outcome outcome = permission_of(caller, key, end);
-    if (!outcome.ok()) Cancel(watch, outcome, 0);
+    if (!outcome.ok()) Cancel(watch, outcome, outcome.detail == KW_DETAIL_COMPACTED ? revision_ : 0);
   }
   return unasked_ == 0;
 }

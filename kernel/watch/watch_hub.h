@@ -79,6 +79,7 @@ class WatchHub {
   // ---- requests ----
   // `id` is new and not 0. Copies what it keeps. CREATED, or CANCELED (empty range, negative start, no caller, no
   // `permission`), or both (start compacted) go to the sink with the next Flush().
+  // A `permission` of COMPACTED counts as a compacted start, with the current revision as the compaction's.
   // The watch gets no events until it has received `withheld_credit`.
   void Open(uint64_t id, const kw_watch& watch, Outcome permission = {}, int64_t withheld_credit = 0);
   void Credit(uint64_t id, uint64_t bytes);
@@ -108,6 +109,7 @@ class WatchHub {
   // Permissions have changed: every watch that there is now has to be asked about before any gets more events.
   void BeginAsking() { unasked_ = registry_.size(); }
   // Asks about at most `max` of them, and ends those that may not go on. False: there are more.
+  // COMPACTED has the same meaning as in Open().
   bool AskSome(size_t max, PermissionOf permission_of);
 
   // ---- the store ----
@@ -115,9 +117,9 @@ class WatchHub {
   void Publish(int64_t revision);
   // Some watch that is synced was not given all yet.
   bool is_behind() const { return given_ < revision_; }
-  // Step() or NextPrevReads() has more to do than the first last said.
+  // AskSome(), Step() or NextPrevReads() has more to do than Step() last said.
   bool is_due() const {
-    return is_behind() || has_lost_ || slot_.state == Slot::State::kPrevWanted || IsUnblockDue();
+    return is_behind() || unasked_ != 0 || has_lost_ || slot_.state == Slot::State::kPrevWanted || IsUnblockDue();
   }
   // A compaction was applied (ChangeSource::compact_revision() says so already).
   void OnCompacted(int64_t compact_revision);

@@ -52,6 +52,15 @@ Outcome AskUsers(const State& state, const kw_request& request) {
   return VerbOf(request)->touches(request, auth::Access(state.users, *state.leases, request.caller));
 }
 
+std::string_view FindClosedPrefix(const State& state, const kw_request& request) {
+  const ClosedPrefixes& closed = state.closed_prefixes;
+  if (closed.empty()) return {};
+  if (request.kind == KW_REQ_TXN) return closed.FindRefusing(AsKind<kw_txn_request>(request).txn);
+  if (request.kind != KW_REQ_RANGE) return {};
+  const kw_range& range = AsKind<kw_range_request>(request).range;
+  return closed.FindEnclosing(ToView(range.key), ToView(range.end));
+}
+
 std::optional<Outcome> CommandPermission::Step(size_t keys_max) {
   const size_t granted_before = granted_;
   size_t skipped = 0;

@@ -6,6 +6,7 @@
 
 #include <cstddef>
 #include <optional>
+#include <string_view>
 
 #include "kernel/auth/access.h"
 #include "kernel/state/proposal.h"
@@ -47,7 +48,10 @@ inline Outcome Permission(const State& state, const kw_request& request) {
   return state.users.is_enabled() ? AskUsers(state, request) : Outcome{};
 }
 
-// The same of a command, while users are enabled. It is not refused for what it costs, so it is asked in slices: nothing
+// Returns the closed prefix that refuses a range or a transaction, or an empty text.
+std::string_view FindClosedPrefix(const State& state, const kw_request& request);
+
+// The permission of a command, while users are enabled. It is not refused for what it costs, so it is asked in slices: nothing
 // else changes the state meanwhile.
 class CommandPermission {
  public:

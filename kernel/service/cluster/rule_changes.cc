@@ -2,6 +2,7 @@
 #include "kernel/service/cluster/rule_changes.h"
 
 #include "kernel/service/admission/touches.h"
+#include "keyway/closed_prefix.h"
 
 namespace keyway::core {
 
@@ -19,6 +20,10 @@ RuleChange ReadRuleChange(const kw_request& request) {
   }
   if (change.is_removal) change.rule.value = {};
   return change;
+}
+
+bool IsPurge(const kw_rule& rule) {
+  return rule.kind == KW_RULE_CLOSED_PREFIX && ToView(rule.value) == kPurgePrefixValue;
 }
 
 }  // namespace keyway::core

@@ -14,5 +14,7 @@ struct RuleChange {
   bool is_setting_request;
 };
 RuleChange ReadRuleChange(const kw_request& request);
+// Returns whether setting `rule` deletes the keys of a closed prefix.
+bool IsPurge(const kw_rule& rule);
 
 }  // namespace keyway::core

@@ -4,6 +4,7 @@
 #include <string_view>
 
 #include "kernel/service/cluster/rule_changes.h"
+#include "kernel/state/key_prefix.h"
 
 namespace keyway::core {
 
@@ -15,7 +16,7 @@ void EncodeRuleChange(const ProposalSource& source, const kw_request& request, c
 }
 
 void DescribeRuleChange(const kw_request& request, const kw_reply* maybe_reply, kw_observed* out,
-                        std::vector<kw_touch>* /*touches*/) {
+                        std::vector<kw_touch>* touches) {
   const RuleChange change = ReadRuleChange(request);
   std::string_view name = ToView(change.rule.name).substr(0, KW_RULE_NAME_BYTES_MAX);
   if (!change.is_setting_request) {
@@ -27,6 +28,11 @@ void DescribeRuleChange(const kw_request& request, const kw_reply* maybe_reply, 
   }
   out->subject = ToSlice(name);
   if (maybe_reply != nullptr) out->setting_value = change.rule.value;
+  if (IsPurge(change.rule)) {
+    thread_local std::string end;  // The touch is valid until the next call on this thread.
+    end = FindPrefixEnd(name);
+    touches->push_back({KW_TOUCH_WRITE, 0, ToSlice(name), ToSlice(end)});
+  }
 }
 
 }  // namespace keyway::core

@@ -236,7 +236,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
       }
       if (!outcome.ok() && task->reply->bytes() > kReadBytes) return GiveUp(std::move(task), outcome);
       if (!outcome.ok()) return task->answer.Fail(outcome);
-      if (!task->then) return task->answer.Ok(std::move(task->reply));
+      if (!task->then) return Finish(std::move(task));
       task->answer.WaitAgain();
       return task->then(std::move(task->answer));
     }
@@ -248,6 +248,13 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
     case ReadTask::Progress::kBlocked:
       return ReadMissing(std::move(task));
   }
+}
+
+// A read restarts at the newest revision after a compaction, and so could show the purge of a prefix that was open at its start.
+void Reads::Finish(std::shared_ptr<ReadTask> task) {
+  const std::string_view closed = FindClosedPrefix(*parts_.state, task->answer.request());
+  if (closed.empty() || !task->is_repeatable()) return task->answer.Ok(std::move(task->reply));
+  GiveUp(std::move(task), Failure(KW_DETAIL_PREFIX_CLOSED), ExplainClosedPrefix(closed));
 }
 
 // There may be a million records, so their memory goes back on a lane.

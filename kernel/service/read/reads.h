@@ -150,6 +150,7 @@ class Reads {
   size_t PrefetchReady() const;
   void ReadMissing(std::shared_ptr<ReadTask> task);
   void SubmitRead(std::vector<std::shared_ptr<ReadTask>> tasks);
+  void Finish(std::shared_ptr<ReadTask> task);
   void GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome, std::string_view text = {});
   void Hold(const std::shared_ptr<ReadTask>& task);
   static bool MayRepeat(ReadTask* task);

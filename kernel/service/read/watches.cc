@@ -19,6 +19,12 @@ size_t GetEventsBytesMax(const Self& self) {
   return std::min<uint64_t>(self.config.memory.revision_events_bytes_max, self.memory.large_item_bytes_max);
 }
 
+// After any other error, Kubernetes keeps serving its cache, and retries the watch hundreds of times a second.
+Outcome CheckClosedPrefixes(const State& state, kw_slice key, kw_slice end) {
+  const bool is_closed = !state.closed_prefixes.FindEnclosing(ToView(key), ToView(end)).empty();
+  return is_closed ? Failure(KW_DETAIL_COMPACTED) : Outcome{};
+}
+
 }  // namespace
 
 void Watches::Begin() {
@@ -97,6 +103,7 @@ void Watches::OpenNow(uint64_t id, const kw_watch& watch) {
                                                          : PermissionOf(watch.caller, key, watch.end);
   bool is_paused = false;
   if (permission.ok()) permission = parts_.self->host->AdmitWatch(id, watch, &is_paused);
+  if (permission.ok()) permission = CheckClosedPrefixes(*parts_.state, key, watch.end);
   hub_->Open(id, watch, permission, is_paused ? kPausedWatchCredit : 0);
   parts_.state->mvcc->SetNeedsPrevious(hub_->has_prev_kv());
 }
@@ -128,8 +135,9 @@ bool Watches::Step() {
   const auto permission = [this](const kw_caller& caller, kw_slice key, kw_slice end) {
     if (const Outcome outcome = PermissionOf(caller, key, end); !outcome.ok()) return outcome;
     bool is_paused = false;
-    return parts_.self->host->AdmitWatch(0, {.size = sizeof(kw_watch), .caller = caller, .key = key, .end = end},
-                                         &is_paused);
+    const Outcome admission = parts_.self->host->AdmitWatch(
+        0, {.size = sizeof(kw_watch), .caller = caller, .key = key, .end = end}, &is_paused);
+    return admission.ok() ? CheckClosedPrefixes(*parts_.state, key, end) : admission;
   };
   for (size_t left = parts_.self->config.steps.watch_changes_per_slice; !hub_->AskSome(1, permission);) {
     left -= std::min(left, 1 + parts_.state->users.work().Take());
@@ -305,6 +313,7 @@ void Watches::Flush() {
 
 void Watches::TakeUpState(const Applied& applied) {
   AskIfUsersChanged();
+  if (!parts_.state->closed_prefixes.empty()) hub_->BeginAsking();
   hub_->OnRestored(applied.revision);
   if (applied.compact_revision > 0) hub_->OnCompacted(applied.compact_revision);
 }

@@ -9,9 +9,12 @@
 #include "kernel/service/availability/availability.h"
 #include "kernel/service/maintenance/alarms.h"
 #include "kernel/service/write/apply_read_ahead.h"
+#include "kernel/service/cluster/rule_changes.h"
 #include "kernel/service/commands.h"
 #include "kernel/service/read/read_records.h"
 #include "kernel/state/history.h"
+#include "kernel/state/key_prefix.h"
+#include "keyway/closed_prefix.h"
 
 namespace keyway::core {
 namespace {
@@ -167,7 +170,7 @@ void Applier::Tell(Outcome outcome) {
 
 Applier::Progress Applier::ApplyProposal() {
   const Proposal& proposal = at_->proposal;
-  if (!at_->run.has_value() && !parts_.state->users.is_changing()) {
+  if (!at_->run.has_value() && !at_->lease_cursor.has_value() && !parts_.state->users.is_changing()) {
     // What the member that took it has found may have changed since.
     Outcome outcome = CheckAlarms(parts_.state->upkeep, proposal);
     if (outcome.ok() && parts_.state->users.is_enabled()) {
@@ -187,17 +190,44 @@ Applier::Progress Applier::ApplyProposal() {
 
 // ---- what they do ----------------------------------------------------------------------------------------
 
-Applier::Progress Applier::ApplyKeys() {
-  const bool is_txn = at_->proposal.kind == ProposalKind::kTxn;
-  const uint64_t reply_bytes_max = parts_.self->ScaleToFreeMemory(parts_.self->config.steps.write_reply_bytes_max);
-  if (!at_->run.has_value()) {
-    if (is_txn && at_->answer) at_->reply = at_->answer.NewReply();
-    at_->run.emplace(parts_.state, at_->proposal, at_->reply.get(), reply_bytes_max);
+// Returns nothing if the command may change its keys. Leases still expire, because the prefix's new cluster has them too.
+std::optional<Applier::Progress> Applier::CheckClosedPrefixes() {
+  const Proposal& command = at_->proposal;
+  const ClosedPrefixes& closed = parts_.state->closed_prefixes;
+  if (command.kind == ProposalKind::kTxn) {
+    const std::string_view prefix = closed.FindRefusing(command.txn);
+    if (prefix.empty()) return std::nullopt;
+    return Fail(Failure(KW_DETAIL_PREFIX_CLOSED), at_->answer ? ExplainClosedPrefix(prefix) : "");
   }
+  if (command.kind != ProposalKind::kLeaseRevoke || !parts_.state->leases->Exists(command.lease)) return std::nullopt;
+  if (!at_->lease_cursor.has_value()) at_->lease_cursor.emplace();
+  const std::optional<std::string_view> prefix = closed.FindHoldingLease(
+      parts_.state->leases->attached_keys(), command.lease, &*at_->lease_cursor, 1 + keys_left_ / kKeysPerSum);
+  if (!prefix.has_value()) return Progress::kMore;
+  at_->lease_cursor.reset();
+  if (prefix->empty()) return std::nullopt;
+  return Fail(Failure(KW_DETAIL_PREFIX_CLOSED), ExplainClosedLease(*prefix));
+}
+
+Applier::Progress Applier::StepKeys() {
   const Progress progress = at_->run->Step(keys_left_);
   if (progress == Progress::kBlocked) ReadMissing();
   // A delete of millions of keys must not time out while it makes progress.
   if (progress == Progress::kMore && at_->answer) at_->answer.WaitAgain();
+  return progress;
+}
+
+Applier::Progress Applier::ApplyKeys() {
+  const bool is_txn = at_->proposal.kind == ProposalKind::kTxn;
+  const uint64_t reply_bytes_max = parts_.self->ScaleToFreeMemory(parts_.self->config.steps.write_reply_bytes_max);
+  if (!at_->run.has_value()) {
+    if (!parts_.state->closed_prefixes.empty()) {
+      if (const std::optional<Progress> progress = CheckClosedPrefixes(); progress.has_value()) return *progress;
+    }
+    if (is_txn && at_->answer) at_->reply = at_->answer.NewReply();
+    at_->run.emplace(parts_.state, at_->proposal, at_->reply.get(), reply_bytes_max);
+  }
+  const Progress progress = StepKeys();
   if (progress != Progress::kDone) return progress;
   CountKeys();
   if (at_->run->is_reply_abandoned() && at_->answer) {
@@ -332,17 +362,65 @@ Applier::Progress Applier::ApplyRuleChange() {
   const kw_rule& rule = at_->proposal.rule;
   if (at_->proposal.removes_rule) {
     parts_.state->RemoveRule(rule);
-  } else if (const Outcome outcome = parts_.state->SetRule(rule); !outcome.ok()) {
-    if (at_->answer) {
-      at_->answer.Fail(outcome, "the cluster's settings and rules are at their limit of " +
-                                    std::to_string(kRulesMax) + " entries or " +
-                                    std::to_string(kRulesBytesMax >> 20) +
-                                    " MiB. Remove a setting, quota or limit first");
-    }
-    return Progress::kDone;
+    parts_.self->host->OnRulesChanged(rule.kind);
+    return End({});
   }
-  parts_.self->host->OnRulesChanged(rule.kind);
+  if (rule.kind == KW_RULE_CLOSED_PREFIX) return IsPurge(rule) ? PurgePrefix() : ClosePrefix();
+  return SetRule(rule) ? End({}) : Progress::kDone;
+}
+
+// Fails the request and returns false if the rules are at their limit.
+bool Applier::SetRule(const kw_rule& rule) {
+  const Outcome outcome = parts_.state->SetRule(rule);
+  if (outcome.ok()) {
+    parts_.self->host->OnRulesChanged(rule.kind);
+  } else {
+    Fail(outcome, "the cluster's settings and rules are at their limit of " + std::to_string(kRulesMax) +
+                      " entries or " + std::to_string(kRulesBytesMax >> 20) +
+                      " MiB. Remove a setting, quota or limit first");
+  }
+  return outcome.ok();
+}
+
+Applier::Progress Applier::ClosePrefix() {
+  kw_rule rule = at_->proposal.rule;
+  if (parts_.state->rules.Find(rule).has_value()) return End({});
+  const std::string value = EncodeClosedPrefix({.revision = parts_.state->mvcc->revision()});
+  rule.value = ToSlice(value);
+  if (!SetRule(rule)) return Progress::kDone;
+  parts_.watches->hub().BeginAsking();
   return End({});
+}
+
+// The store counts the rule and the deletions together, when the whole entry has been applied.
+Applier::Progress Applier::PurgePrefix() {
+  if (!at_->run.has_value()) {
+    const State& state = *parts_.state;
+    kw_rule rule = at_->proposal.rule;
+    const std::string_view prefix = ToView(rule.name);
+    if (!state.closed_prefixes.HasRule(prefix)) {
+      return Fail({KW_FAILED_PRECONDITION, KW_DETAIL_NONE},
+                  "cannot purge " + QuotePrefix(prefix) + ": it is not closed. Check `keywayctl prefix list`");
+    }
+    // A later copy of the enclosing prefix would silently lack these keys.
+    const std::string_view outer = state.closed_prefixes.FindEnclosing(prefix);
+    if (outer != prefix && SumPrefix(state.mvcc->index(), prefix).keys != 0) {
+      return Fail(Failure(KW_DETAIL_PREFIX_CLOSED),
+                  "keyway: prefix is closed: " + QuotePrefix(outer) +
+                      " also holds the keys to purge. Purge or reopen that prefix first");
+    }
+    const int64_t closed_at = DecodeClosedPrefix(ToView(state.rules.Find(rule)->value)).revision;
+    const std::string value = EncodeClosedPrefix({.is_purged = true, .revision = closed_at});
+    rule.value = ToSlice(value);
+    if (!SetRule(rule)) return Progress::kDone;
+    auto* const op = at_->arena.New<kw_op>();
+    *op = {.kind = KW_OP_DELETE, .key = rule.name, .end = at_->arena.CopyOf(FindPrefixEnd(prefix))};
+    Proposal deletion;
+    deletion.txn = {.then_ops = op, .then_count = 1};
+    at_->run.emplace(parts_.state, deletion, nullptr);
+  }
+  const Progress progress = StepKeys();
+  return progress == Progress::kDone ? End(at_->run->outcome()) : progress;
 }
 
 Applier::Progress Applier::ApplyFailover() {

@@ -9,6 +9,8 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -111,6 +113,7 @@ class Applier {
     Answer answer;              // For who asked for it here.
     ReplyPtr reply;
     std::optional<CommandPermission> permission;  // While it is asked.
+    std::optional<std::string> lease_cursor;      // While a lease's keys are compared with the closed prefixes.
     std::optional<KeysRun> run;
   };
   bool IsStopped() const;
@@ -118,12 +121,21 @@ class Applier {
   bool NextProposal();
   void PrefetchKeys();
   Progress ApplyProposal();
+  std::optional<Progress> CheckClosedPrefixes();
+  Progress StepKeys();
+  bool SetRule(const kw_rule& rule);
+  Progress ClosePrefix();
+  Progress PurgePrefix();
   void CountKeys() const;
   void Refuse(Outcome outcome);
   void ReadMissing();
   void Tell(Outcome outcome);
   Progress End(Outcome outcome) {
     Tell(outcome);
+    return Progress::kDone;
+  }
+  Progress Fail(Outcome outcome, std::string_view text) {
+    if (at_->answer) at_->answer.Fail(outcome, text);
     return Progress::kDone;
   }
 

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// ClosedPrefixes indexes the rules of kind KW_RULE_CLOSED_PREFIX, and finds the one that refuses a request. kw_rule_request
+// describes the rule, and docs/adr/0047-a-prefix-is-closed-by-a-replicated-rule.md gives the reasons. The results depend only
+// on the replicated state, and are part of the feature "closed-prefixes". [core]
+#pragma once
+
+#include <cstddef>
+#include <functional>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "kernel/mvcc/lease_keys.h"
+#include "keyway/kernel.h"
+
+namespace keyway::core {
+
+// Each Find function returns a closed prefix, or an empty text if there is none. Of nested prefixes, it returns the outermost.
+// The result is valid until the next change. `key` and `end` are as in kw_range, and an empty range matches no prefix.
+class ClosedPrefixes {
+ public:
+  // These ignore rules of other kinds. A rule with a malformed name, which only a backup can bring, has no effect.
+  void Set(const kw_rule& rule);
+  void Remove(const kw_rule& rule);
+
+  [[nodiscard]] bool empty() const { return outermost_.empty(); }
+  // Returns whether exactly this prefix has a rule.
+  [[nodiscard]] bool HasRule(std::string_view prefix) const { return all_.contains(prefix); }
+  // Finds the prefix that holds the whole range. It refuses a read or a watch of that range.
+  [[nodiscard]] std::string_view FindEnclosing(std::string_view key, std::string_view end = {}) const;
+  // Finds the first prefix that overlaps the range. It refuses a write of that range.
+  [[nodiscard]] std::string_view FindOverlapping(std::string_view key, std::string_view end) const;
+  // Finds a prefix that refuses a comparison or an operation of `txn`, in any branch and at any depth.
+  [[nodiscard]] std::string_view FindRefusing(const kw_txn& txn) const;
+  // Finds a prefix that holds a key of `lease`, at or after `*cursor`. It returns nothing if `lookups_max` did not suffice, and
+  // must then be called again with the same cursor. The total cost grows with the prefixes or the keys, whichever are fewer.
+  [[nodiscard]] std::optional<std::string_view> FindHoldingLease(const mvcc::AttachedKeys& keys,
+                                                                 int64_t lease, std::string* cursor,
+                                                                 size_t lookups_max) const;
+
+ private:
+  void AddIfOutermost(const std::string& prefix);
+
+  std::set<std::string, std::less<>> all_;
+  // These are disjoint, so one lookup finds the prefix of a key.
+  std::set<std::string, std::less<>> outermost_;
+};
+
+// These return the messages for KW_DETAIL_PREFIX_CLOSED.
+std::string ExplainClosedPrefix(std::string_view prefix);
+std::string ExplainClosedLease(std::string_view prefix);
+
+}  // namespace keyway::core
