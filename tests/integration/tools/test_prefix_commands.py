@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """`keywayctl prefix`, and the other tools beside a closed prefix."""
 
+import importlib
 import json
 import os
 import pathlib
 import pty
 import re
 import subprocess
+from concurrent import futures
 from typing import Any
 
 import pytest
@@ -15,7 +17,7 @@ from harness import peers
 from harness.background import Background
 from harness.backups import restore
 from harness.client import grpc, prefix_end, rpc
-from harness.cluster import add_member, outrun, wait_until
+from harness.cluster import add_member, outrun, start_together, wait_until
 from harness.console_api import add_reader, b64, log_in, require_login, send
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.ctl import make_ctl_command, run_ctl, run_keywayctl
@@ -145,6 +147,7 @@ def test_the_checksum_covers_exactly_the_prefixes(node: Any) -> None:
     run(node, "prefix", "close", PODS, PODS + "a/")
     assert read_sums(f"--rev={revision}") == sums
     assert list_states(node) == [("closed", 63), ("closed", 61)]
+    assert "Purge or reopen that prefix first" in run(node, "prefix", "purge", PODS + "a/", "--yes", code=1)
     now = run_json(node, "prefix", "checksum", PODS)
     assert (now["keys"], now["revision"]) == (63, revision + 1) and now["checksum"] not in sums[0]
 
@@ -211,7 +214,7 @@ def test_other_tools_work_beside_a_closed_prefix(node: Any, closed: str, tmp_pat
         assert send(node.endpoint, path, method="GET").status == 200
     assert "/" in run(node, "ls")
     assert "/app/pods/a/1" in run(node, "find", "a/1")
-    assert "/app/" in run(node, "usage", "--sample=10ms")
+    assert "/app/" in run(node, "usage", "--by-prefix", "--sample=10ms")
     for command in (["get", KEYS[1].decode()], ["del", "--prefix", "/"], ["lock", PODS + "door", "true"]):
         assert REFUSAL in run(node, *command, code=1)
     assert REFUSAL in run(node, "watch", "--prefix", PODS, code=5)
@@ -221,6 +224,65 @@ def test_other_tools_work_beside_a_closed_prefix(node: Any, closed: str, tmp_pat
     node.stop()
     done = run_keywayctl("export", tmp_path / "stopped.db", "--config", node.config_path)
     assert done.stderr.count(warning) == 1
+
+
+def close_on_scripted_cluster(rounds: list[list[dict[str, Any]]], timeout: str, code: int) -> Any:
+    """Closes a prefix on a server that is member 1, and that answers each inspection with the next reports."""
+    inspect, prefixes = (importlib.import_module(f"etcd.{name}_pb2") for name in ("inspect", "prefixes"))
+    header = {"member_id": 1}
+    rules = prefixes.ListClosedPrefixesResponse(header=header, prefixes=[{"prefix": PODS.encode()}])
+
+    def inspect_cluster() -> Any:
+        reports = rounds.pop(0) if len(rounds) > 1 else rounds[0]
+        return inspect.InspectClusterResponse(header=header, members=reports)
+
+    def serve(service: str, **methods: Any) -> Any:
+        def wrap(respond: Any) -> Any:
+            return grpc.unary_unary_rpc_method_handler(lambda *_: respond().SerializeToString())
+
+        handlers = {name: wrap(respond) for name, respond in methods.items()}
+        return grpc.method_handlers_generic_handler(f"keywaypb.{service}", handlers)
+
+    services = [
+        serve("Prefixes", ListClosedPrefixes=lambda: rules, ClosePrefix=prefixes.ClosePrefixResponse),
+        serve("Inspect", InspectCluster=inspect_cluster),
+    ]
+    server = grpc.server(futures.ThreadPoolExecutor(1), services)
+    flags = [f"--endpoints=127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}", "--dial-timeout=60s"]
+    server.start()
+    try:
+        return run_keywayctl(*flags, f"--command-timeout={timeout}", "prefix", "close", PODS, code=code)
+    finally:
+        server.stop(0)
+
+
+def make_report(number: int, applied: int, **fields: Any) -> dict[str, Any]:
+    return {"member": {"ID": number, "name": f"m{number}"}, "status": {"raftAppliedIndex": applied}, **fields}
+
+
+def test_close_trusts_only_members_that_have_reached_the_rule() -> None:
+    own = make_report(1, 10)
+    others = [make_report(2, 9), make_report(3, 99, role="fenced"), make_report(4, 99, is_partial=True)]
+    error = close_on_scripted_cluster([[own, *others, make_report(5, 10)]], "1ms", 1).stderr
+    assert "3 of 5 members" in error and "m5" not in error
+    for line in ("m2 (ID 2) is 1 log entry behind", "m3 (ID 3) is fenced", "m4 (ID 4) is waiting for a snapshot"):
+        assert line in error
+
+    silent = [make_report(1, 0, error="late"), make_report(2, 9)]
+    assert "unknown which members" in close_on_scripted_cluster([silent], "1ms", 1).stderr
+
+    # Other clients keep writing, so the second member is always behind the first.
+    rounds = [silent, [own, make_report(2, 9)], [make_report(1, 20), make_report(2, 10)]]
+    assert "All 2 members" in close_on_scripted_cluster(rounds, "60s", 0).stdout
+    assert len(rounds) == 1
+
+
+@pytest.mark.slow
+def test_close_needs_a_finalized_upgrade(make_cluster: Any) -> None:
+    first, second, _ = make_cluster(3, start=False, tls="0")  # The absent member's release is unknown.
+    start_together([first, second])
+    assert "keywayctl cluster finalize" in run(first, "prefix", "close", PODS, code=1)
+    assert list_states(first) == []
 
 
 @pytest.mark.slow
@@ -237,9 +299,10 @@ def test_close_names_every_member_that_has_not_applied_the_rule(make_cluster: An
         result = run_json(follower, "prefix", *command, "--command-timeout=1ms", code=1)
         return [member["name"] for member in result["lagging_members"]]
 
+    frozen_id = cluster.member_id(frozen)
     frozen.pause()
     output = run(follower, "prefix", "close", PODS, "--command-timeout=1s", code=1)
-    assert f"{frozen.name} (ID {cluster.member_id(frozen):x}) does not respond" in output
+    assert f"{frozen.name} (ID {frozen_id:x}) does not respond" in output
     assert "The prefixes are closed" in output and "member remove" in output
     assert is_refused(follower)
     frozen.resume()

@@ -169,8 +169,12 @@ class PrefixCommand {
   int Purge(bool is_confirmed, bool has_timeout) {
     if (const int code = ReadRules(); code != kOk) return code;
     for (const std::string& prefix : prefixes_) {
-      if (FindPrefixRule(rules_, prefix) == nullptr)
-        return FailWithoutRule(prefix, "Purge that prefix, or close this one first");
+      if (FindPrefixRule(rules_, prefix) == nullptr) return FailWithoutRule(prefix, "Purge that prefix");
+      // The keys of a wider closed prefix must stay as they were copied.
+      const keywaypb::PrefixRule& outer = *FindEnclosingRule(rules_, prefix);
+      if (outer.is_purged() || std::ranges::count(prefixes_, outer.prefix()) != 0) continue;
+      return Fail(kError, absl::StrCat("cannot purge ", QuoteForTerminal(prefix), " inside the closed prefix ",
+                                       QuoteForTerminal(outer.prefix()), ". Purge or reopen that prefix first"));
     }
     RefusedClients refused;
     refused.Read(&client_);
