@@ -76,6 +76,8 @@ absl::StatusOr<MemberSummary> ReadMemberSummary(const std::string& path, const s
   MemberSummary summary = {.data_dir = config.data_dir,
                            .member_count = config.members.size(),
                            .is_state_new = is_state_new,
+                           .restore_from = config.policy.start.restore_from,
+                           .restore_flags = config.policy.start.restore_flags,
                            .quota_bytes = config.quota_bytes,
                            .request_bytes_max = config.request_bytes_max,
                            .txn_ops_max = config.txn_ops_max};

@@ -24,6 +24,7 @@ struct MemberSummary {
   size_t member_count = 0;
   std::vector<std::string> peers;  // NAME=URL for each URL in [cluster.members].
   bool is_state_new = false;       // [cluster] state is "new".
+  std::vector<std::string> restore_from, restore_flags;  // From [cluster].
   uint64_t quota_bytes = 0, request_bytes_max = 0, txn_ops_max = 0;  // From [limits].
   bool has_password_plugin = false;
   std::map<std::string, std::string> backup_options;  // [backup] as it is written, without defaults.

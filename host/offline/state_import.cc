@@ -83,6 +83,9 @@ bool StateImport::Take(std::string_view item, std::string* error) {
     case 'h':
       if (TakeHead(&reader)) return FoundCluster(&reader, error);
       break;
+    case 'o':
+      is_sound = TakeOrigin(&reader);
+      break;
     case 'l':
       is_sound = TakeLease(&reader);
       break;
@@ -131,7 +134,7 @@ bool StateImport::Take(std::string_view item, std::string* error) {
 
 bool StateImport::CheckSize(std::string_view subject, std::string_view name, size_t bytes) {
   // An earlier release may have imported such an item, and its backups must still restore. Only they name a cluster version.
-  if (!replay_.has_value() && cluster_version_ > kClusterVersionOldest) return true;
+  if (!replay_.has_value() && !origin_.has_value() && cluster_version_ > kClusterVersionOldest) return true;
   const absl::Status status = CheckImportedSize(subject, name, bytes);
   if (!status.ok()) size_error_ = std::string(status.message());
   return status.ok();
@@ -188,6 +191,12 @@ bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
   self_->identity = {members_.cluster_id(), own->id,
                      own->incarnation != 0 ? own->incarnation : self_->random() | 1};
   return true;
+}
+
+bool StateImport::TakeOrigin(Reader* reader) {
+  std::vector<uint64_t>& ids = origin_.emplace();
+  for (uint64_t left = reader->Varint(); left != 0 && reader->ok(); --left) ids.push_back(reader->Varint());
+  return std::ranges::is_sorted(ids);
 }
 
 bool StateImport::TakeLease(Reader* reader) {
@@ -324,11 +333,16 @@ bool StateImport::Finish(std::string* error) {
   if (members_.IsActive(kFeatureHistoryRecord)) {
     // Members that restore separately must write the same record, so its ID is provisional.
     const uint64_t id = DeriveHistoryId(members_.cluster_id(), 0, 0);
-    const Fork fork = {.id = id,
-                       .derived_id = id,
-                       .kind = ForkKind::kRestore,
-                       .fork_revision = fork_revision_,
-                       .start_revision = applied_.revision};
+    Fork fork = {.id = id,
+                 .derived_id = id,
+                 .kind = ForkKind::kRestore,
+                 .fork_revision = fork_revision_,
+                 .start_revision = applied_.revision};
+    if (origin_.has_value()) {  // A part of the keys shares no revision with the whole.
+      parent_.clear();
+      fork.fork_revision = 0;
+      fork.voters = *origin_;
+    }
     PutRule(MakeHistoryRule(EncodeHistory(ExtendHistory(parent_, fork))));
   }
   Put(kTableMembers, 0, members_.EncodeCluster());

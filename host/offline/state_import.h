@@ -9,6 +9,7 @@
 //                cluster version, if the backup has one | revision before a bump, if the sender knows it |
 //                for an adopted etcd: its cluster ID | its Raft term, and for each configured member: its ID |
 //                1 if it is a learner
+//   o origin     count of IDs, each. Only a copy of prefixes has it: see keyway/prefix_copy_origin.h
 //   l lease      id | granted ttl in seconds | what is left of it, 0: all
 //   u user       name | secret | 1 if it has no password | count of roles, each
 //   r role       name | count of permissions, each: kind | key | end
@@ -32,6 +33,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "host/offline/etcd_replay.h"
 #include "host/offline/imported_index.h"
@@ -67,6 +69,7 @@ class StateImport {
  private:
   bool TakeHead(Reader* reader);
   bool CheckSize(std::string_view subject, std::string_view name, size_t bytes);
+  bool TakeOrigin(Reader* reader);
   bool TakeLease(Reader* reader);
   bool TakeUser(Reader* reader);
   bool TakeRole(Reader* reader);
@@ -94,6 +97,8 @@ class StateImport {
   Rules rules_;
   HistoryRecord parent_;       // The history of the backup.
   int64_t fork_revision_ = 0;  // The backup's revision.
+  // It is set only for a copy of prefixes, and has the IDs of its source in ascending order.
+  std::optional<std::vector<uint64_t>> origin_;
   mvcc::Revision last_;  // Of the records.
   StateDigest digest_;   // Of all but the members.
   StoreBatch batch_;

@@ -24,7 +24,7 @@ add_library(keyway_ctl STATIC
   migrate/cutover_lock.cc migrate/lost_writes.cc migrate/verify.cc
   offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/member_files.cc
   offline/recover.cc offline/restore.cc offline/restore_report.cc offline/rewrite.cc offline/store.cc
-  offline/early_restore_mark.cc offline/restore_place.cc offline/store_size.cc
+  offline/early_restore_mark.cc offline/prefix_restore.cc offline/restore_place.cc offline/store_size.cc
   output/fields.cc output/json.cc output/output.cc output/progress.cc output/quoting.cc
   plugin/demo.cc plugin/dist.cc plugin/elf_file.cc plugin/local_node.cc plugin/plugin.cc plugin/plugin_check.cc
   plugin/plugin_build.cc plugin/test_server.cc

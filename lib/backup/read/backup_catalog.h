@@ -26,13 +26,15 @@ struct BackupOptions {
   std::string s3_endpoint;
   std::string download_directory;  // See TemporaryFile::Make().
   ProgressCallback on_progress;    // It may be empty.
-  // Applies BackupFile::DeferChecksum() to a single named file. The caller must use BackupState::FinishChecksum().
+  // Applies BackupFile::DeferChecksum() to named files without segments. The caller must use BackupState::FinishChecksum().
   bool defers_checksum = false;
   // A refusal to choose among histories tells the numbers of keys of small ones, for which it reads a chain of each.
   bool counts_keys = false;
   // The caller needs BackupState::GetKeys() only for a state that differs from the end of its last file. Collecting the
   // keys reads every value and needs memory for every key, so named files that are taken whole then go without.
   bool may_omit_keys = false;
+  // BackupState::IsCurrent() works for the keys under these prefixes, even if the other keys are omitted.
+  std::vector<std::string> needed_prefixes;
   // Tests replace the folder and the clock with these.
   BackupPlace* maybe_place = nullptr;
   int64_t now_ms = 0;

@@ -13,6 +13,7 @@
 #include <charconv>
 #include <cstring>
 #include <fstream>
+#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "backup/continuous/segment.h"
@@ -105,6 +106,11 @@ bool ReadRecord(std::string_view key, std::string_view value, BackupRecord* reco
   if (record->is_tombstone) return !record->key.empty();
   return !record->key.empty() && create_revision != 0 && version != 0 &&
          revision == static_cast<uint64_t>(record->revision);
+}
+
+void AddToFingerprint(const BackupRecord& record, Fingerprinter* fingerprinter) {
+  fingerprinter->Add({record.revision, static_cast<uint32_t>(record.sub), record.is_tombstone ? 1u : 0u,
+                      Slice(record.value)});
 }
 
 }  // namespace
@@ -239,6 +245,7 @@ std::string BackupFile::OpenDescriptor(int file, Checksum checksum, const std::s
   if (error.empty()) error = CheckIncrementFormat(path_, bytes_);
   if (error.empty()) error = VerifyWhile(checksum, [this] { return Parse(); });
   on_record_ = nullptr;
+  maybe_fingerprinter_ = nullptr;
   return error;
 }
 
@@ -307,6 +314,14 @@ std::string BackupFile::CheckFormat() const {
 }
 
 std::string BackupFile::Summarize() {
+  Visit("meta", [this](std::string_view key, std::string_view value) {
+    if (key == "storageVersion") summary_.version = value;
+    if (key == "scheduledCompactRev" || key == "finishedCompactRev")
+      summary_.compact_revision = std::max(summary_.compact_revision, static_cast<int64_t>(BigEndian(value)));
+  });
+  if (maybe_fingerprinter_ != nullptr && !is_increment()) maybe_fingerprinter_->emplace(summary_.compact_revision);
+  Fingerprinter* const fingerprinter =
+      maybe_fingerprinter_ != nullptr && maybe_fingerprinter_->has_value() ? &**maybe_fingerprinter_ : nullptr;
   uint64_t parsed_bytes = 0, reported_bytes = 0;
   std::string error;
   for (const std::string& bucket : database_.Buckets()) {
@@ -314,11 +329,6 @@ std::string BackupFile::Summarize() {
     const bool is_read = database_.Scan(bucket, &error, [&](std::string_view key, std::string_view value) {
       parsed_bytes += bbolt::kElementBytes + key.size() + value.size();
       if (parsed_bytes - reported_bytes >= kReportedBytesStep) ReportVerified(reported_bytes = parsed_bytes);
-      if (bucket == "meta" && key == "storageVersion") summary_.version = value;
-      if (bucket == "meta" && (key == "scheduledCompactRev" || key == "finishedCompactRev")) {
-        const auto revision = static_cast<int64_t>(BigEndian(value));
-        summary_.compact_revision = std::max(summary_.compact_revision, revision);
-      }
       if (bucket != "key") return true;
       BackupRecord record;
       if (!ReadRecord(key, value, &record))
@@ -326,13 +336,16 @@ std::string BackupFile::Summarize() {
                 " is not a valid key-value record";
       summary_.revision = record.revision;
       summary_.record_bytes += value.size();
-      if (on_record_ && fault.empty() && record.revision > base_end_ && !record.key.empty()) on_record_(record);
-      return fault.empty();
+      if (!fault.empty() || record.revision <= base_end_ || record.key.empty()) return fault.empty();
+      if (fingerprinter != nullptr) AddToFingerprint(record, fingerprinter);
+      if (on_record_) on_record_(record);
+      return true;
     });
     if (!is_read) return error;
     if (!fault.empty()) return fault;
   }
   summary_.bytes = database_.bytes();
+  if (fingerprinter != nullptr && !is_increment()) fingerprint_ = fingerprinter->GetFingerprint(summary_.end());
   return "";
 }
 
@@ -383,9 +396,25 @@ std::optional<BackupProof> BackupFile::ReadProof() const {
   return proof;
 }
 
-void AddToFingerprint(const BackupRecord& record, Fingerprinter* fingerprinter) {
-  fingerprinter->Add({record.revision, static_cast<uint32_t>(record.sub), record.is_tombstone ? 1u : 0u,
-                      Slice(record.value)});
+StoreFingerprint BackupFile::ComputeFingerprint(int64_t compact_revision) const {
+  if (fingerprint_ && compact_revision <= summary_.compact_revision) return *fingerprint_;
+  Fingerprinter fingerprinter(std::max(compact_revision, summary_.compact_revision));
+  VisitRecords(0, summary_.end(), [&](const BackupRecord& record) { AddToFingerprint(record, &fingerprinter); });
+  return fingerprinter.GetFingerprint(summary_.end());
+}
+
+std::set<std::string> ReadBackupMembers(const BackupFile& file) {
+  std::set<std::string> members;
+  file.Visit("members", [&members](std::string_view, std::string_view value) {
+    nlohmann::json member = nlohmann::json::parse(value, nullptr, /*allow_exceptions=*/false);
+    if (!member.is_object() || !member["name"].is_string()) return;
+    const auto name = member["name"].get<std::string>();
+    members.insert(name);
+    for (const nlohmann::json& url : member["peerURLs"]) {
+      if (url.is_string()) members.insert(name + "=" + url.get<std::string>());
+    }
+  });
+  return members;
 }
 
 uint32_t BackupFile::HashKv(int64_t revision) const {
@@ -442,10 +471,7 @@ bool HasDataOfBase(const BackupFile& increment, const BackupFile& base) {
   }
   const StoreFingerprint source = increment.ReadProof()->base;
   if (base.is_increment()) return source.Matches(base.ReadProof()->end);
-  Fingerprinter fingerprinter(std::max(source.compact_revision, base.summary().compact_revision));
-  base.VisitRecords(0, base.summary().end(),
-                    [&](const BackupRecord& record) { AddToFingerprint(record, &fingerprinter); });
-  return source.Matches(fingerprinter.GetFingerprint(base.summary().end()));
+  return source.Matches(base.ComputeFingerprint(source.compact_revision));
 }
 
 }  // namespace

@@ -12,6 +12,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -62,6 +63,8 @@ class BackupFile {
   // Makes Open() pass the records after the base to `visit`, which saves a pass over the file. They are verified only
   // when Open() succeeds.
   void VisitWhileOpening(std::function<void(const BackupRecord&)> visit) { on_record_ = std::move(visit); }
+  // Makes Open() add those records to `fingerprinter`, which it creates for a full backup. That saves CheckFollows() a pass.
+  void FingerprintWhileOpening(std::optional<Fingerprinter>* fingerprinter) { maybe_fingerprinter_ = fingerprinter; }
   // `on_progress` follows Open() and FinishChecksum(). It may be empty.
   void ReportTo(ProgressCallback on_progress) { on_progress_ = std::move(on_progress); }
   const ProgressCallback& on_progress() const { return on_progress_; }
@@ -99,6 +102,8 @@ class BackupFile {
   bool has_checksum() const { return has_checksum_; }
   // Incremental backups of etcd and of Keyway 0.3.0 or earlier have no proof.
   std::optional<BackupProof> ReadProof() const;
+  // Returns the fingerprint of a full backup, as a store would have it that was compacted at least up to that revision.
+  StoreFingerprint ComputeFingerprint(int64_t compact_revision) const;
 
   // Of a bucket; nothing if it is not there. Check read_error() afterwards.
   void Visit(std::string_view bucket,
@@ -135,12 +140,15 @@ class BackupFile {
   bbolt::Reader database_;
   BackupSummary summary_;
   std::function<void(const BackupRecord&)> on_record_;
+  std::optional<Fingerprinter>* maybe_fingerprinter_ = nullptr;
+  std::optional<StoreFingerprint> fingerprint_;  // Only FingerprintWhileOpening() provides it, for a full backup.
   ProgressCallback on_progress_;
   std::unique_ptr<BackgroundDigest> digest_;  // It is set while the checksum is being computed.
   bool defers_checksum_ = false, has_wrong_checksum_ = false, needs_key_ = false;
 };
 
-void AddToFingerprint(const BackupRecord& record, Fingerprinter* fingerprinter);
+// Returns NAME and NAME=PEER_URL for each member that has a name.
+std::set<std::string> ReadBackupMembers(const BackupFile& file);
 
 // Whether a file begins as a backup does, whatever else is in it.
 bool LooksLikeBackup(const std::string& path);

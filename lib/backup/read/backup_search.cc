@@ -123,10 +123,9 @@ absl::Status SearchFolder(const RestoreTarget& target, FoundBackup* out) {
 
 // A manual backup has no label file, but holds the record of its history.
 void LabelManualChain(const BackupState& state, BackupChain* chain) {
-  const std::string name = std::string{0, 0, 0, KW_RULE_HISTORY} + std::string(kHistoryRuleName);
   HistoryRecord record;
-  state.Visit(EtcdFile::kRulesBucket, [&](std::string_view key, std::string_view value) {
-    if (key == name) record = DecodeHistory(value);
+  state.VisitRules([&record](uint32_t kind, std::string_view name, std::string_view value) {
+    if (kind == KW_RULE_HISTORY && name == kHistoryRuleName) record = DecodeHistory(value);
   });
   if (record.empty()) return;
   const Fork& fork = record.back();

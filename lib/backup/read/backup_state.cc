@@ -10,6 +10,7 @@
 #include "backup/continuous/chain_walk.h"
 #include "backup/digest.h"
 #include "backup/read/point_in_time.h"
+#include "backup/read/prefix_checksum.h"
 #include "backup/read/remote_backup.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/slice.hpp"
@@ -44,7 +45,7 @@ absl::Status BackupState::Open(BackupFolder* folder, BackupChain* chain, const C
   cut_ = cut;
   has_keys_ = NeedsKeys();
   continuous::ReadResult result;
-  Fingerprinter fingerprinter(0);
+  std::optional<Fingerprinter> fingerprinter;
   for (size_t i = 0; i < chain->files.size() && result.ok() && !IsDone(); ++i)
     result = ReplayFile(&chain->files[i], &fingerprinter);
   if (result.ok() && !IsDone() && !chain->segments.segments.empty()) {
@@ -69,6 +70,13 @@ absl::Status BackupState::Open(BackupFolder* folder, BackupChain* chain, const C
   if (revision() >= compact_revision_) return absl::OkStatus();
   return absl::NotFoundError(wanted + " is no longer in the backup: " + last_file().path() +
                              " was compacted up to " + std::to_string(compact_revision_));
+}
+
+std::string BackupState::FinishChecksum() {
+  for (const auto& file : files_) {
+    if (std::string damage = file->FinishChecksum(); !damage.empty()) return damage;
+  }
+  return "";
 }
 
 bool BackupState::IsDone() const {
@@ -98,7 +106,7 @@ const LiveKeys& BackupState::GetKeys() const {
 }
 
 std::string BackupState::CheckFile(const BackupFile& file, const BackupChain::File& listed,
-                                   Fingerprinter* fingerprinter) const {
+                                   const std::optional<Fingerprinter>& fingerprinter) const {
   if (files_.empty() && file.is_increment()) {
     return file.path() +
            " is an incremental backup. List the full backup first, then each incremental backup in order";
@@ -108,7 +116,7 @@ std::string BackupState::CheckFile(const BackupFile& file, const BackupChain::Fi
       chain_->segments.id != 0 && continuous::ChainIdOf(file.id()) != chain_->segments.id;
   if (is_other_chain || (listed.point.revision != 0 && listed.point.revision != file.summary().end()))
     return file.path() + " is a foreign file: it is not the backup that the file names describe";
-  if (!NeedsFingerprint()) return "";
+  if (!fingerprinter) return "";
   const std::optional<BackupProof> proof = file.ReadProof();
   if (!proof || proof->end.keys_digest == fingerprinter->GetFingerprint(0).keys_digest) return "";
   return "the backups up to " + file.path() + " do not add up to the keys that the cluster had at revision " +
@@ -116,27 +124,27 @@ std::string BackupState::CheckFile(const BackupFile& file, const BackupChain::Fi
          ". Restore fewer files or another chain; --skip-hash-check restores them as they are";
 }
 
-continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed, Fingerprinter* fingerprinter) {
+continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed, std::optional<Fingerprinter>* fingerprinter) {
   auto file = std::make_unique<BackupFile>();
   const BackupOptions& options = folder_->options;
   const bool is_cut = step_count_ == cut_.step_count || cut_.point.revision != 0;
   const int64_t last_revision = is_cut ? cut_.point.revision : INT64_MAX;
+  if (NeedsFingerprint()) file->FingerprintWhileOpening(fingerprinter);
   file->VisitWhileOpening([&](const BackupRecord& record) {
-    if (NeedsFingerprint()) AddToFingerprint(record, fingerprinter);
+    const bool is_needed = has_keys_ || HasAnyPrefix(record.key, options.needed_prefixes);
     // Compaction has left gaps in the versions, so they cannot be checked.
-    if (has_keys_ && record.revision <= last_revision) keys_.Add(record);
+    if (is_needed && record.revision <= last_revision) keys_.Add(record);
   });
   continuous::ReadResult result;
   if (folder_->listing.empty()) {  // The user has named the file by its path.
-    if (options.defers_checksum && chain_->files.size() == 1 && chain_->segments.segments.empty())
-      file->DeferChecksum();
+    if (options.defers_checksum && chain_->segments.segments.empty()) file->DeferChecksum();
     file->ReportTo(options.on_progress);
     result.error = OpenBackup(listed->name, options.checksum, options.s3_endpoint, options.download_directory,
                               file.get());
   } else {
     result = folder_->OpenFile(listed->name, file.get());
   }
-  if (result.ok()) result.error = CheckFile(*file, *listed, fingerprinter);
+  if (result.ok()) result.error = CheckFile(*file, *listed, *fingerprinter);
   if (!result.ok()) {
     if (std::string damage = file->FinishChecksum(); !damage.empty()) result.error = std::move(damage);
     return result;
@@ -275,6 +283,16 @@ void BackupState::Visit(std::string_view bucket,
   const auto found = buckets_.find(bucket);
   if (found == buckets_.end()) return;
   for (const auto& [key, value] : found->second) visit(key, value);
+}
+
+void BackupState::VisitRules(
+    const std::function<void(uint32_t kind, std::string_view name, std::string_view value)>& visit) const {
+  Visit(EtcdFile::kRulesBucket, [&visit](std::string_view key, std::string_view value) {
+    const std::string_view kind_bytes = key.substr(0, EtcdFile::kRuleKindBytes);
+    uint32_t kind = 0;
+    for (const char byte : kind_bytes) kind = kind << 8 | static_cast<uint8_t>(byte);
+    visit(kind, key.substr(kind_bytes.size()), value);
+  });
 }
 
 absl::Status BackupState::ReadRecords(int64_t after, int64_t up_to, const RecordVisitor& visit) const {

@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
@@ -28,8 +29,8 @@ class BackupState final : private continuous::StepVisitor {
   // fault, the chain is shortened to its restorable part, and found_fault() is true. After any error, the state
   // may hold a part of that file and must not be used.
   absl::Status Open(BackupFolder* folder, BackupChain* chain, const ChainCut& cut);
-  // See BackupOptions::defers_checksum. Returns an error text if the file is damaged.
-  std::string FinishChecksum() { return files_.empty() ? "" : files_.back()->FinishChecksum(); }
+  // See BackupOptions::defers_checksum. Returns an error text if a file is damaged.
+  std::string FinishChecksum();
   [[nodiscard]] bool found_fault() const { return found_fault_; }
 
   [[nodiscard]] const BackupFile& last_file() const { return *files_.back(); }
@@ -42,6 +43,8 @@ class BackupState final : private continuous::StepVisitor {
   [[nodiscard]] const std::string& note() const { return note_; }
   // See BackupOptions::may_omit_keys. Asking for omitted keys aborts the program.
   [[nodiscard]] const LiveKeys& GetKeys() const;
+  // Returns whether the record is the current version of its key. The key must be under BackupOptions::needed_prefixes.
+  [[nodiscard]] bool IsCurrent(const BackupRecord& record) const { return keys_.IsCurrent(record); }
   // Two restores with the same ID and revision have the same data.
   [[nodiscard]] std::string ComputeId() const;
   // Returns the size of the records in the full and incremental backups.
@@ -51,15 +54,16 @@ class BackupState final : private continuous::StepVisitor {
   // Visits the leases, users, roles or rules, by the name of their bucket in keyway/etcd_file.hpp.
   void Visit(std::string_view bucket,
              const std::function<void(std::string_view, std::string_view)>& visit) const;
+  void VisitRules(const std::function<void(uint32_t kind, std::string_view name, std::string_view value)>& visit) const;
   // Visits the records after one revision up to another, in order. The files are read again, which may fail.
   absl::Status ReadRecords(int64_t after, int64_t up_to, const RecordVisitor& visit) const;
 
  private:
   using Buckets = std::map<std::string, std::map<std::string, std::string>, std::less<>>;
 
-  continuous::ReadResult ReplayFile(BackupChain::File* listed, Fingerprinter* fingerprinter);
+  continuous::ReadResult ReplayFile(BackupChain::File* listed, std::optional<Fingerprinter>* fingerprinter);
   std::string CheckFile(const BackupFile& file, const BackupChain::File& listed,
-                        Fingerprinter* fingerprinter) const;
+                        const std::optional<Fingerprinter>& fingerprinter) const;
   bool BeginStep(const continuous::Step& step) override;
   bool ChangeState(const continuous::StateChange& change) override;
   bool AddRecord(const kw_snapshot_record& record) override;

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <cstdint>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <set>
 #include <string>
 #include <string_view>
@@ -163,16 +162,7 @@ void ReadRecordAndMembers(const BackupFile& file, BackupHistory* history) {
     const std::string kind = {0, 0, 0, KW_RULE_HISTORY};
     if (key == kind + std::string(kHistoryRuleName)) record = DecodeHistory(value);
   });
-  std::set<std::string> members;
-  file.Visit("members", [&members](std::string_view, std::string_view value) {
-    nlohmann::json member = nlohmann::json::parse(value, nullptr, /*allow_exceptions=*/false);
-    if (!member.is_object() || !member["name"].is_string()) return;
-    const auto name = member["name"].get<std::string>();
-    members.insert(name);
-    for (const nlohmann::json& url : member["peerURLs"]) {
-      if (url.is_string()) members.insert(name + "=" + url.get<std::string>());
-    }
-  });
+  std::set<std::string> members = ReadBackupMembers(file);
   if (!file.read_error().empty()) return;
   history->record = std::move(record);
   history->members = std::move(members);

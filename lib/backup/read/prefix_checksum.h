@@ -70,4 +70,8 @@ inline std::vector<std::string> KeepOutermostPrefixes(std::vector<std::string> p
   return outermost;
 }
 
+inline bool HasAnyPrefix(std::string_view key, const std::vector<std::string>& prefixes) {
+  return std::ranges::any_of(prefixes, [key](const std::string& prefix) { return key.starts_with(prefix); });
+}
+
 }  // namespace keyway

@@ -9,7 +9,7 @@ std::string RestoreRecords::Prepare(const std::string& directory) {
   files_end_ = std::min(state_->revision(), state_->last_file().summary().end());
   if (files_end_ == state_->revision()) return "";
   std::string error = spool_.emplace().Open(directory);
-  if (error.empty() && state_->compact_revision() > files_end_) {
+  if (error.empty() && maybe_copy_ == nullptr && state_->compact_revision() > files_end_) {
     // A watch can start at the compaction revision, so that revision stays whole.
     compacted_up_to_ = state_->compact_revision() - 1;
     error = std::string(

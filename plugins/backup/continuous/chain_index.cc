@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <map>
 #include <set>
 #include <tuple>
@@ -12,6 +13,7 @@
 #include "backup/increment.h"
 #include "backup/name.h"
 #include "destination.h"
+#include "keyway/prefix_copy_origin.h"
 
 namespace keyway::backup {
 namespace {
@@ -145,6 +147,24 @@ PlaceStatus ListChainHeads(const Context& context, BackupPlace* place, uint64_t 
   std::ranges::sort(out->heads, {},
                     [](const ChainHead& head) { return std::pair(head.label.revision, head.label.time_ms); });
   return FindEnds(place, std::move(segments), &out->heads);
+}
+
+absl::Status CheckNotSharedWithSource(const Context& context, BackupPlace* place, const HistoryRecord& history) {
+  if (!IsPrefixCopy(history)) return absl::OkStatus();
+  HeadListing listing;
+  if (const PlaceStatus status = ListChainHeads(context, place, 0, &listing); !status.ok()) return ToStatus(status);
+  for (const ChainHead& head : listing.heads) {
+    const continuous::ChainLabel& label = head.label;
+    if (std::ranges::none_of(std::array{label.member, label.history, label.parent},
+                             [&history](uint64_t id) { return IsOfCopiedCluster(history, id); })) {
+      continue;
+    }
+    return absl::FailedPreconditionError(
+        "the destination has backups of the cluster from which this one was copied with `snapshot restore --prefix`, "
+        "and a restore of that cluster could choose this one's backups. Set [backup] to to a folder of its own, and "
+        "restart the members");
+  }
+  return absl::OkStatus();
 }
 
 void KeepOwnHeads(const Context& context, const HistoryRecord& history, uint64_t branch,

@@ -330,6 +330,7 @@ absl::Status Uploader::Resume() {
   HeadListing listing;
   std::vector<ChainHead>& heads = listing.heads;
   absl::Status status = PrepareDirectories();
+  if (status.ok()) status = CheckNotSharedWithSource(context_, place_.get(), history);
   if (status.ok())
     status = ToStatus(ListChainHeads(context_, place_.get(), Load(context_.node->cluster_id), &listing));
   if (status.ok()) status = ChooseBranch(heads, GetFinalId(history));

@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <climits>
 #include <csignal>
+#include <cstring>
 #include <functional>
 #include <map>
 #include <memory>
@@ -23,22 +24,23 @@
 namespace keyway::ctl {
 namespace {
 
-using FolderQuery = std::function<absl::StatusOr<int64_t>(BackupFolder* folder)>;
+using FolderQuery = std::function<absl::StatusOr<std::string>(BackupFolder* folder)>;
+using RevisionQuery = std::function<absl::StatusOr<int64_t>(BackupFolder* folder)>;
 
-// Writes the number or the error's message, in one piece.
+// Writes "+" and the result, or "-" and the error's message, in one piece.
 [[noreturn]] void AnswerFolderQuery(const BackupDestination& destination, const FolderQuery& query,
                                     int output) {
   const std::unique_ptr<BackupPlace> place = BackupPlace::Of(destination.where, destination.access);
   BackupFolder folder;
   folder.Open(destination.where, {.maybe_place = place.get()});
-  const absl::StatusOr<int64_t> result = query(&folder);
-  const std::string text = result.ok() ? std::to_string(*result) : std::string(result.status().message());
+  const absl::StatusOr<std::string> result = query(&folder);
+  const std::string text = result.ok() ? "+" + *result : "-" + std::string(result.status().message());
   ::_exit(::write(output, text.data(), std::min<size_t>(text.size(), PIPE_BUF)) > 0 ? 0 : 1);
 }
 
 // The query runs in a child process, because only SIGKILL interrupts a call on a hung mount.
-absl::StatusOr<int64_t> RunFolderQuery(const BackupDestination& destination, std::chrono::nanoseconds timeout,
-                                       const FolderQuery& query) {
+absl::StatusOr<std::string> RunTextQuery(const BackupDestination& destination, std::chrono::nanoseconds timeout,
+                                         const FolderQuery& query) {
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) return absl::ErrnoToStatus(errno, "cannot create a pipe");
   const pid_t child = ::fork();
@@ -61,8 +63,21 @@ absl::StatusOr<int64_t> RunFolderQuery(const BackupDestination& destination, std
                                        " was not listed in time. Raise --command-timeout");
   if (count <= 0) return absl::InternalError("the process that lists " + destination.where + " has failed");
   text.resize(static_cast<size_t>(count));
+  if (text.front() != '+') return absl::UnavailableError(text.substr(1));
+  return text.substr(1);
+}
+
+absl::StatusOr<int64_t> RunFolderQuery(const BackupDestination& destination, std::chrono::nanoseconds timeout,
+                                       const RevisionQuery& query) {
+  const absl::StatusOr<std::string> text =
+      RunTextQuery(destination, timeout, [&query](BackupFolder* folder) -> absl::StatusOr<std::string> {
+        const absl::StatusOr<int64_t> revision = query(folder);
+        if (!revision.ok()) return revision.status();
+        return std::to_string(*revision);
+      });
+  if (!text.ok()) return text.status();
   int64_t number = 0;
-  if (!absl::SimpleAtoi(text, &number)) return absl::UnavailableError(text);
+  if (!absl::SimpleAtoi(*text, &number)) return absl::InternalError("invalid revision: " + *text);
   return number;
 }
 
@@ -77,8 +92,11 @@ absl::StatusOr<BackupDestination> ReadBackupDestination(const std::string& confi
   if (config_file.empty()) return absl::NotFoundError("only --config names the backup's destination");
   absl::StatusOr<MemberSummary> member = ReadMemberSummary(config_file, data_directory);
   if (!member.ok()) return member.status();
-  std::map<std::string, std::string>& options = member->backup_options;
-  if (options["to"].empty()) return absl::NotFoundError(config_file + " has no [backup] destination");
+  if (member->backup_options["to"].empty()) return absl::NotFoundError(config_file + " has no [backup] destination");
+  return MakeBackupDestination(member->backup_options);
+}
+
+BackupDestination MakeBackupDestination(std::map<std::string, std::string> options) {
   S3Access access = S3AccessOf(options["s3_endpoint"]);
   access.region = options["s3_region"];
   access.access_key = options["s3_access_key"];
@@ -86,6 +104,31 @@ absl::StatusOr<BackupDestination> ReadBackupDestination(const std::string& confi
   access.ca_file = options["s3_ca_file"];
   access.addressing_style = options["s3_addressing_style"];
   return BackupDestination{options["to"], access};
+}
+
+absl::StatusOr<std::set<uint64_t>> QueryWriterIds(const BackupDestination& destination,
+                                                  std::chrono::nanoseconds timeout) {
+  const absl::StatusOr<std::string> bytes =
+      RunTextQuery(destination, timeout, [](BackupFolder* folder) -> absl::StatusOr<std::string> {
+        if (IsMissingDirectory(folder->where)) return std::string();
+        if (absl::Status status = folder->FindChains(); !status.ok()) return status;
+        std::set<uint64_t> ids;
+        for (const BackupHistory& history : folder->histories) {
+          ids.insert({history.history, history.parent});
+          ids.insert(history.writers.begin(), history.writers.end());
+        }
+        std::string packed;
+        for (const uint64_t& id : ids) packed.append(reinterpret_cast<const char*>(&id), sizeof id);
+        return packed;
+      });
+  if (!bytes.ok()) return bytes.status();
+  std::set<uint64_t> ids;
+  for (size_t at = 0; at + sizeof(uint64_t) <= bytes->size(); at += sizeof(uint64_t)) {
+    uint64_t id = 0;
+    std::memcpy(&id, bytes->data() + at, sizeof id);
+    ids.insert(id);
+  }
+  return ids;
 }
 
 absl::StatusOr<int64_t> QueryHighestRevision(const BackupDestination& destination,

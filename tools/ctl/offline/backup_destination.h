@@ -6,6 +6,8 @@
 
 #include <chrono>
 #include <cstdint>
+#include <map>
+#include <set>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -19,6 +21,8 @@ struct BackupDestination {
   S3Access access;
 };
 
+// `options` are those of the section [backup].
+BackupDestination MakeBackupDestination(std::map<std::string, std::string> options);
 // Reads the section [backup] of a member's configuration. Fails with NOT_FOUND if there is none.
 absl::StatusOr<BackupDestination> ReadBackupDestination(const std::string& config_file,
                                                         const std::string& data_directory);
@@ -31,6 +35,10 @@ absl::StatusOr<int64_t> QueryHighestManualRevision(const BackupDestination& dest
                                                    std::chrono::nanoseconds timeout);
 // Reads those files of a folder whose chains are already known. It has no deadline, and does not fork.
 absl::StatusOr<int64_t> ReadHighestManualRevision(BackupFolder* folder);
+
+// Returns the IDs of the members and histories in the names of the backups. It may leave out some of more than 500.
+absl::StatusOr<std::set<uint64_t>> QueryWriterIds(const BackupDestination& destination,
+                                                  std::chrono::nanoseconds timeout);
 
 // Returns the revision that a restore of the cluster would reach. Fails if that state is not of `history`, which is 0 if it is unknown.
 absl::StatusOr<int64_t> QueryRestorableRevision(const BackupDestination& destination, uint64_t cluster,

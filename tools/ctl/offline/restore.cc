@@ -46,6 +46,7 @@
 #include "backup/read/remote_backup.h"
 #include "backup/read/restore_records.h"
 #include "offline/early_restore_mark.h"
+#include "offline/prefix_restore.h"
 #include "offline/restore_place.h"
 #include "offline/restore_report.h"
 #include "snapshot/snapshot_encryption.h"
@@ -99,11 +100,13 @@ class Item {
 // What the kernel is told.
 class Sender {
  public:
-  Sender(Keywayd* keywayd, ProgressCallback on_progress) : keywayd_(keywayd), on_progress_(std::move(on_progress)) {}
+  Sender(Keywayd* keywayd, const PrefixCopy* maybe_copy, ProgressCallback on_progress)
+      : keywayd_(keywayd), maybe_copy_(maybe_copy), on_progress_(std::move(on_progress)) {}
 
   // Returns an error text if the records cannot be read or verified. keywayd then discards what it has received.
   std::string SendAll(BackupState* state, RestoreRecords* records, const RestoreFlags& flags) {
     SendHead(*state, flags);
+    if (maybe_copy_ != nullptr) SendOrigin();
     SendLeases(state);
     SendUsers(*state);
     if (flags.marks_as_copy) Send(Item('r').Bytes(migration::kCopyRole).Number(0));
@@ -163,27 +166,45 @@ class Sender {
     Item name('n');
     name.Bytes(state.ComputeId()).Number(revision).Number(flags.marks_compacted ? 1 : 0);
     const char* const adopted_ids = GetAdoptedIds();
+    uint64_t cluster_version = adopted_ids != nullptr ? kClusterVersionNewest : state.cluster_version();
+    if (maybe_copy_ != nullptr) {
+      for (const std::string& prefix : std::set(flags.prefix_copy.prefixes.begin(), flags.prefix_copy.prefixes.end()))
+        name.Bytes(prefix);
+      // The copy needs a record of its history from the start, whatever the source had.
+      cluster_version = std::max<uint64_t>(cluster_version, kFeatureHistoryRecord.cluster_version);
+    }
     Item head('h');
     head.Bytes(name.bytes())
         .Number(revision)
         .Number(flags.marks_compacted ? revision : static_cast<uint64_t>(compacted))
         .Number(is_enabled ? 1 : 0)
         .Number(auth_revision)
-        .Number(adopted_ids != nullptr ? kClusterVersionNewest : state.cluster_version())
+        .Number(cluster_version)
         .Number(static_cast<uint64_t>(state.revision()));
     std::istringstream numbers(adopted_ids != nullptr ? adopted_ids : "");
     for (uint64_t number = 0; numbers >> number;) head.Number(number);
     Send(head);
   }
+  void SendOrigin() {
+    Item origin('o');
+    origin.Number(maybe_copy_->source_ids.size());
+    for (const uint64_t id : maybe_copy_->source_ids) origin.Number(id);
+    Send(origin);
+  }
   void SendLeases(BackupState* state) {
     std::set<uint64_t> missing;  // At its end, a file has the leases of all its keys.
-    if (state->revision() != state->last_file().summary().end()) missing = state->GetKeys().ListLeases();
+    if (maybe_copy_ != nullptr) {
+      missing = maybe_copy_->leases;
+    } else if (state->revision() != state->last_file().summary().end()) {
+      missing = state->GetKeys().ListLeases();
+    }
     state->Visit("lease", [&](std::string_view, std::string_view value) {
       uint64_t fields[4] = {};
       VisitFields(value, [&](uint32_t field, uint64_t number, std::string_view) {
         if (field < 4) fields[field] = number;
       });
       if (migration::IsOwnLease(static_cast<int64_t>(fields[1]))) return;
+      if (maybe_copy_ != nullptr && !maybe_copy_->leases.contains(fields[1])) return;
       Send(Item('l').Number(fields[1]).Number(fields[2]).Number(std::min(fields[2], fields[3])));
       missing.erase(fields[1]);
     });
@@ -212,15 +233,17 @@ class Sender {
     });
   }
   void SendRules(const BackupState& state) {
-    state.Visit(EtcdFile::kRulesBucket, [&](std::string_view key, std::string_view value) {
-      const std::string_view kind_bytes = key.substr(0, EtcdFile::kRuleKindBytes);
-      uint64_t kind = 0;
-      for (const char byte : kind_bytes) kind = kind << 8 | static_cast<uint8_t>(byte);
-      Send(Item('c').Number(kind).Bytes(key.substr(kind_bytes.size())).Bytes(value));
-    });
+    const auto send = [this](uint32_t kind, std::string_view name, std::string_view value) {
+      Send(Item('c').Number(kind).Bytes(name).Bytes(value));
+    };
+    if (maybe_copy_ == nullptr) return state.VisitRules(send);
+    for (const PrefixCopy::Rule& rule : maybe_copy_->rules) {
+      if (rule.is_kept) send(rule.kind, rule.name, rule.value);
+    }
   }
 
   Keywayd* const keywayd_;
+  const PrefixCopy* const maybe_copy_;
   const ProgressCallback on_progress_;
   bool is_reading_ = true;
 };
@@ -364,12 +387,12 @@ uint64_t CountRestoredBytes(RestoreRecords* records, const std::string& store) {
 }
 
 // `said` receives the new cluster's ID and voters.
-std::string Restore(BackupState* state, const RestoreFlags& flags, const ProgressCallback& on_progress,
-                    std::optional<EarlyRestoreMark>* mark, Keywayd::Said* said) {
+std::string Restore(BackupState* state, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
+                    const ProgressCallback& on_progress, std::optional<EarlyRestoreMark>* mark, Keywayd::Said* said) {
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
   if (error.empty()) error = CheckState(flags);
-  RestoreRecords records(state);
+  RestoreRecords records(state, maybe_copy);
   on_progress("preparing", 0, 0);
   if (error.empty()) error = records.Prepare(store);
   if (!error.empty()) return error;
@@ -389,7 +412,7 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const Progres
     words.insert(words.end(), {"--config", flags.config_file});
     error = keywayd.Start(words);
   }
-  if (error.empty()) error = Sender(&keywayd, on_progress).SendAll(state, &records, flags);
+  if (error.empty()) error = Sender(&keywayd, maybe_copy, on_progress).SendAll(state, &records, flags);
   if (error.empty()) error = keywayd.ReadUntil("done", said);
   if (error.empty() && flags.replaces_data) ReportKeptData(*directories, (*said)["kept"]);
   return error;
@@ -438,9 +461,13 @@ struct KnownRevisions {
   }
 };
 
+std::chrono::nanoseconds ChooseFolderTimeout(const Context& context) {
+  return std::max<std::chrono::nanoseconds>(context.command_timeout, std::chrono::minutes(1));
+}
+
 // Covers the folder of a named file, and the member's destination. The process must have one thread.
 KnownRevisions QueryOtherFolders(const Context& context, const RestoreFlags& flags) {
-  const auto timeout = std::max<std::chrono::nanoseconds>(context.command_timeout, std::chrono::minutes(1));
+  const std::chrono::nanoseconds timeout = ChooseFolderTimeout(context);
   KnownRevisions known;
   const auto include = [&](const auto& query, const BackupDestination& folder) {
     return known.Include(folder.where, query(folder, timeout));
@@ -505,20 +532,50 @@ void WarnOfClearRestore(const RestoreFlags& flags, const std::string& store, con
 }
 
 // Checks the member's settings without touching its directory, which may still be in use.
-int RunDryRestore(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
+int RunDryRestore(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy, FoundBackup* found) {
   std::string text, error = flags.config_file.empty() ? ConfigOf(flags, &text) : StorePath(flags, &text);
   bool is_valid = true;
   if (error.empty() && !flags.config_file.empty()) error = CheckWithServer(flags, &is_valid);
-  if (error.empty()) error = CheckRecordSizes(*found->state);
+  if (error.empty() && maybe_copy == nullptr) error = CheckRecordSizes(*found->state);
   if (!error.empty()) return Fail(kError, error);
   if (!is_valid) {
     std::fprintf(stderr, "Warning: correct the errors in %s before the real restore.\n", flags.config_file.c_str());
   }
   error = CheckState(flags);
   if (!error.empty()) std::fprintf(stderr, "Warning: for the real restore, %s.\n", error.c_str());
-  ReportDryRun(context, flags, found);
+  ReportDryRun(context, flags, maybe_copy, found);
   if (std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") == nullptr) return kOk;
   return Fail(kBadArguments, "nothing was restored, because [cluster] restore_flags has --dry-run. Remove that flag");
+}
+
+// Completes the flags. Returns an error text.
+std::string CheckRestoreFlags(RestoreFlags* flags) {
+  std::string fault = CheckPlaceFlags(*flags);
+  if (fault.empty()) fault = MessageOf(CompletePrefixFlags(flags));
+  if (fault.empty() && (flags->bump < 0 || (flags->bump != 0) != flags->marks_compacted))
+    return "--bump-revision needs a positive value and must be used together with --mark-compacted";
+  return fault;
+}
+
+// The result is empty without --prefix. The process must have one thread.
+absl::StatusOr<PrefixTarget> InspectPrefixTarget(const Context& context, const RestoreFlags& flags) {
+  if (flags.prefix_copy.prefixes.empty()) return PrefixTarget();
+  base_config::BaseConfig base;
+  const std::string error = flags.config_file.empty() ? LoadBase(flags, &base) : "";
+  if (!error.empty()) return absl::InvalidArgumentError(error);
+  return ReadPrefixTarget(flags, base, ChooseFolderTimeout(context));
+}
+
+BackupOptions MakeBackupOptions(const RestoreFlags& flags, BackupFile::Checksum checksum, const std::string& store,
+                                const ProgressCallback& on_progress) {
+  return {.checksum = flags.skips_checksum ? BackupFile::Checksum::kIgnored : checksum,
+          .s3_endpoint = flags.s3_endpoint,
+          .download_directory = store,
+          .on_progress = on_progress,
+          .defers_checksum = !flags.is_dry_run && !flags.replaces_data,
+          .counts_keys = true,
+          .may_omit_keys = !flags.is_dry_run || !flags.prefix_copy.prefixes.empty(),
+          .needed_prefixes = flags.prefix_copy.prefixes};
 }
 
 }  // namespace
@@ -581,12 +638,7 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   const bool is_of_node =
       std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr || GetAdoptedIds() != nullptr;
   if (is_of_node) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  const std::string fault = CheckPlaceFlags(flags);
-  if (!fault.empty()) return Fail(kBadArguments, fault);
-  if (flags.bump < 0 || (flags.bump != 0) != flags.marks_compacted) {
-    return Fail(kBadArguments,
-                "--bump-revision needs a positive value and must be used together with --mark-compacted");
-  }
+  if (const std::string fault = CheckRestoreFlags(&flags); !fault.empty()) return Fail(kBadArguments, fault);
   // What comes from a bucket is put beside the new data, where there has to be room for as much.
   std::string store, error;
   if (!flags.is_dry_run && std::any_of(flags.files.begin(), flags.files.end(), ParseS3Url)) {
@@ -600,20 +652,15 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   }
   // The progress and the checksum have threads of their own, so the queries come first.
   const KnownRevisions known = flags.bump != 0 ? QueryOtherFolders(context, flags) : KnownRevisions();
+  const absl::StatusOr<PrefixTarget> prefix_target = InspectPrefixTarget(context, flags);
+  if (!prefix_target.ok()) return Fail(kError, MessageOf(prefix_target.status()));
   Progress progress;
   ProgressCallback on_progress = progress.MakeCallback();
   // The launcher logs the progress of an adoption itself, and takes this output for the cause of a failure.
   if (GetAdoptedIds() != nullptr) on_progress = [](std::string_view, uint64_t, uint64_t) {};
   FoundBackup found;
-  error = MessageOf(FindBackup(flags.files, AddMembers(flags),
-                               {.checksum = flags.skips_checksum ? BackupFile::Checksum::kIgnored : checksum,
-                                .s3_endpoint = flags.s3_endpoint,
-                                .download_directory = store,
-                                .on_progress = on_progress,
-                                .defers_checksum = !flags.is_dry_run && !flags.replaces_data,
-                                .counts_keys = true,
-                                .may_omit_keys = !flags.is_dry_run},
-                               &found));
+  const BackupOptions options = MakeBackupOptions(flags, checksum, store, on_progress);
+  error = MessageOf(FindBackup(flags.files, AddMembers(flags), options, &found));
   // A damaged file explains any other failure.
   const auto fail = [&](int code) {
     const std::string damage = found.state == nullptr ? "" : found.state->FinishChecksum();
@@ -625,20 +672,26 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   if (error.empty() && !flags.skips_log) error = CheckLog(found.state->last_file());
   if (error.empty() && flags.bump != 0)
     error = ExtendBump(FindHighestKnownRevision(known, &found), &found, &flags.bump);
+  absl::StatusOr<PrefixCopy> copy;
+  if (error.empty() && !flags.prefix_copy.prefixes.empty()) {
+    copy = PlanPrefixRestore(flags, *prefix_target, &found);
+    error = MessageOf(copy.status());
+  }
   if (!error.empty()) return fail(kInvalidInput);
+  const PrefixCopy* const maybe_copy = copy.ok() ? &*copy : nullptr;
   progress.Hide();  // Reading the manual backups may have shown it again.
   found.PrintNotes();
-  if (flags.is_dry_run) return RunDryRestore(context, flags, &found);
+  if (flags.is_dry_run) return RunDryRestore(context, flags, maybe_copy, &found);
   // The restore may give up the privileges that reading the configuration needs. It also reports a failure of this call.
   (void)StorePath(flags, &store);
   Keywayd::Said said;
-  error = Restore(found.state.get(), flags, on_progress, &mark, &said);
+  error = Restore(found.state.get(), flags, maybe_copy, on_progress, &mark, &said);
   if (!error.empty()) return fail(kError);
   progress.Hide();
   WarnOfClearRestore(flags, store, *found.state);
   if (flags.is_quiet) return kOk;
   if (flags.config_file.empty()) WriteMemberStamp(flags.data_directory);
-  ReportRestore(context, flags, found, std::move(said));
+  ReportRestore(context, flags, maybe_copy, found, std::move(said));
   return kOk;
 }
 
@@ -730,6 +783,13 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
             "Use only this cluster's backups, if several clusters share the folder. `snapshot list` shows the IDs.")
       ->Add("history", &target->history,
             "Use only this history and its ancestors, if several histories fit. `snapshot list` shows the IDs.")
+      ->Add("prefix", &flags->prefix_copy.prefixes,
+            "Create a separate cluster with only the keys under this prefix, which ends in \"/\". It can be repeated. "
+            "The prefix must be closed in the backup. The revision is always bumped, by at least 1000000000, and "
+            "marked as compacted.")
+      ->Add("writers-stopped", &flags->prefix_copy.has_stopped_writers,
+            "With --prefix, accept a prefix that is not closed in the backup, because all its writers had stopped "
+            "before the backup began. Nothing verifies this, and later writes are missing from the new cluster.")
       ->Add("replace", &flags->replaces_data,
             "Restore beside the stopped member's store and log, and then move those into their subdirectories "
             "removed-N. The disk must hold both. No member's data is deleted.")

@@ -8,6 +8,7 @@
 
 #include "backup/read/backup_file.h"
 #include "backup/read/chain_choice.h"
+#include "backup/read/prefix_copy.h"
 #include "cli/command.h"
 #include "cli/context.h"
 
@@ -21,6 +22,7 @@ struct RestoreFlags {
   bool skips_checksum = false, skips_log = false, marks_compacted = false;
   int64_t bump = 0;
   RestoreTarget target;
+  PrefixCopyRequest prefix_copy;  // Without prefixes, everything is restored.
   bool is_time_an_age = false;
   bool is_dry_run = false;
   bool replaces_data = false;  // Existing data is set aside.

@@ -5,11 +5,13 @@
 #include <cstdlib>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "backup/read/point_in_time.h"
 #include "cli/etcd_names.h"
 #include "output/json.h"
 #include "output/output.h"
+#include "output/quoting.h"
 
 namespace keyway::ctl {
 namespace {
@@ -35,10 +37,76 @@ std::string DescribeRestoreSource(const FoundBackup& found) {
   return text + "\nFull backup: " + found.state->first_path();
 }
 
+size_t CountBucketItems(const BackupState& state, std::string_view bucket) {
+  size_t items = 0;
+  state.Visit(bucket, [&items](std::string_view, std::string_view) { ++items; });
+  return items;
+}
+
+bool HasAuthentication(const BackupState& state) {
+  bool has_auth = false;
+  state.Visit("auth", [&](std::string_view key, std::string_view value) {
+    has_auth |= key == "authEnabled" && value == "\1";
+  });
+  return has_auth;
+}
+
+// Returns a text such as `setting "backup.every"` for each rule that is kept, or for each that is dropped.
+std::vector<std::string> ListCopyRules(const PrefixCopy& copy, bool is_kept) {
+  std::vector<std::string> texts;
+  for (const PrefixCopy::Rule& rule : copy.rules) {
+    const char* const kind = rule.kind == KW_RULE_SETTING         ? "setting "
+                             : rule.kind == KW_RULE_QUOTA         ? "quota "
+                             : rule.kind == KW_RULE_LIMIT         ? "rate limit "
+                             : rule.kind == KW_RULE_CLOSED_PREFIX ? "closed prefix "
+                                                                  : "rule ";
+    if (rule.is_kept == is_kept) texts.push_back(kind + Quoted(rule.name));
+  }
+  return texts;
+}
+
+// Returns each text after a comma, and the number of those that do not fit.
+std::string ContinueRuleList(const std::vector<std::string>& texts) {
+  constexpr size_t kShownMax = 20;
+  std::string list;
+  for (size_t i = 0; i < texts.size() && i < kShownMax; ++i) list += ", " + texts[i];
+  return texts.size() <= kShownMax ? list : list + " and " + std::to_string(texts.size() - kShownMax) + " more rules";
+}
+
+void AddPrefixCopy(const PrefixCopy* maybe_copy, const BackupState& state, Json* json) {
+  if (maybe_copy == nullptr) return;
+  (*json)["keys"] = maybe_copy->checksum.count();
+  (*json)["checksum"] = maybe_copy->checksum.FormatHex();
+  (*json)["sourceRevision"] = state.revision();
+  (*json)["leases"] = maybe_copy->leases.size();
+  (*json)["provenComplete"] = maybe_copy->unproven_prefixes.empty();
+  (*json)["keptRules"] = ListCopyRules(*maybe_copy, true);
+  (*json)["droppedRules"] = ListCopyRules(*maybe_copy, false);
+}
+
+// Returns lines that each start with a newline.
+std::string DescribePrefixCopy(const PrefixCopy& copy, const BackupState& state) {
+  std::string text = "\n" + copy.checksum.FormatLine(state.revision()) +
+                     "\nCompare that line with the source's: keywayctl prefix checksum";
+  for (const std::string& prefix : copy.prefixes) text += " " + QuoteForShell(prefix);
+  text += " --rev " + std::to_string(state.revision());
+  for (const auto& [prefix, revision] : copy.closed_at)
+    text += "\nComplete: " + Quoted(prefix) + " was closed at revision " + std::to_string(revision) + ".";
+  for (const std::string& prefix : copy.unproven_prefixes) {
+    text += "\nNot verified: " + Quoted(prefix) +
+            " is complete only if its writers had stopped, as --writers-stopped states.";
+  }
+  return text + "\nKept: leases of these keys (" + std::to_string(copy.leases.size()) + "), users (" +
+         std::to_string(CountBucketItems(state, "authUsers")) + ") and roles, authentication (" +
+         (HasAuthentication(state) ? "on" : "off") + ")" + ContinueRuleList(ListCopyRules(copy, true)) +
+         "\nDropped: other keys and leases, earlier revisions, members, alarms" +
+         ContinueRuleList(ListCopyRules(copy, false));
+}
+
 }  // namespace
 
-void ReportRestore(const Context& context, const RestoreFlags& flags, const FoundBackup& found,
-                   Keywayd::Said said) {
+void ReportRestore(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
+                   const FoundBackup& found, Keywayd::Said said) {
   const int64_t revision = found.state->revision();
   const std::string cluster = said["cluster"].empty() ? "" : said["cluster"].front();
   // With restore_from, only one member restores.
@@ -53,16 +121,22 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Foun
   if (context.flags.is_json()) {
     Json json = {{"revision", revision + flags.bump}, {"clusterId", cluster}, {"voters", said["voter"]}};
     AddRestoreSource(found, &json);
+    AddPrefixCopy(maybe_copy, *found.state, &json);
     return PrintJson(json);
   }
   const std::string voters = Joined(said["voter"], ", ");
   std::string text = "Restored up to revision " + std::to_string(revision);
   if (flags.bump != 0) text += ", and bumped it to " + std::to_string(revision + flags.bump);
   // An age means another time on the next member.
-  const std::string same =
-      flags.target.time_ms ? "with --time " + FormatPointInTime(*flags.target.time_ms) : "the same files";
+  std::string same = flags.target.time_ms ? "with --time " + FormatPointInTime(*flags.target.time_ms) : "the same files";
+  // The source keeps adding to its folder.
+  if (maybe_copy != nullptr && found.is_folder && !flags.target.time_ms && flags.target.revision == 0)
+    same = "with --time " + FormatPointInTime(found.state->point().time_ms);
+  if (maybe_copy != nullptr) same += " and the same prefixes";
+  text += "." + DescribeRestoreSource(found);
+  if (maybe_copy != nullptr) text += DescribePrefixCopy(*maybe_copy, *found.state);
   text +=
-      "." + DescribeRestoreSource(found) + "\nCluster ID: " + cluster + "\nVoters: " + voters + "\nRestore " +
+      "\nCluster ID: " + cluster + "\nVoters: " + voters + "\nRestore " +
       same +
       " on every voter before you start any of them, and check that all print this cluster ID. Set [cluster] "
       "state = \"existing\" on every member, unless it is \"auto\": with \"new\", members that were not "
@@ -74,32 +148,31 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Foun
   PrintExtraLine(text);
 }
 
-void ReportDryRun(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
+void ReportDryRun(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy, FoundBackup* found) {
   BackupState& state = *found->state;
-  const auto count = [&state](std::string_view bucket) {
-    size_t items = 0;
-    state.Visit(bucket, [&items](std::string_view, std::string_view) { ++items; });
-    return items;
-  };
-  bool has_auth = false;
-  state.Visit("auth", [&](std::string_view key, std::string_view value) {
-    has_auth |= key == "authEnabled" && value == "\1";
-  });
+  const auto count = [&state](std::string_view bucket) { return CountBucketItems(state, bucket); };
+  const bool has_auth = HasAuthentication(state);
   if (context.flags.is_json()) {
     Json json = {{"dryRun", true},
                  {"revision", state.revision() + flags.bump},
-                 {"keys", state.GetKeys().size()},
+                 {"keys", maybe_copy == nullptr ? state.GetKeys().size() : 0},
                  {"leases", count("lease")},
                  {"users", count("authUsers")},
                  {"authEnabled", has_auth}};
     AddRestoreSource(*found, &json);
+    AddPrefixCopy(maybe_copy, state, &json);
     return PrintJson(json);
   }
   std::string text = "Would restore up to revision " + std::to_string(state.revision());
   if (flags.bump != 0) text += ", and bump it to " + std::to_string(state.revision() + flags.bump);
-  PrintLine(text + "." + DescribeRestoreSource(*found) + "\nKeys: " + std::to_string(state.GetKeys().size()) +
-            ", leases: " + std::to_string(count("lease")) + ", users: " + std::to_string(count("authUsers")) +
-            ", authentication: " + (has_auth ? "on" : "off") + "\nThis was a dry run. Nothing was written.");
+  text += "." + DescribeRestoreSource(*found);
+  if (maybe_copy != nullptr) {
+    text += DescribePrefixCopy(*maybe_copy, state);
+  } else {
+    text += "\nKeys: " + std::to_string(state.GetKeys().size()) + ", leases: " + std::to_string(count("lease")) +
+            ", users: " + std::to_string(count("authUsers")) + ", authentication: " + (has_auth ? "on" : "off");
+  }
+  PrintLine(text + "\nThis was a dry run. Nothing was written.");
 }
 
 }  // namespace keyway::ctl

@@ -11,10 +11,10 @@
 namespace keyway::ctl {
 
 // `said` has the new cluster's ID and voters.
-void ReportRestore(const Context& context, const RestoreFlags& flags, const FoundBackup& found,
-                   Keywayd::Said said);
+void ReportRestore(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
+                   const FoundBackup& found, Keywayd::Said said);
 
 // Prints what a restore would create.
-void ReportDryRun(const Context& context, const RestoreFlags& flags, FoundBackup* found);
+void ReportDryRun(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy, FoundBackup* found);
 
 }  // namespace keyway::ctl

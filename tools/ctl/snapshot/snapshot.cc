@@ -297,6 +297,9 @@ int RunSave(const Context& context, const SaveFlags& flags) {
       return Fail(kBadArguments,
                   "an incremental backup cannot go to standard output, because it is verified before it is "
                   "kept. Specify a file");
+    std::optional<Fingerprinter> fingerprinter;
+    base.FingerprintWhileOpening(&fingerprinter);
+    base.DeferChecksum();  // The member reads its store meanwhile.
     std::string error = OpenWithProgress(flags.base, BackupFile::Checksum::kNeeded, flags.endpoint, &base);
     if (!error.empty()) return Fail(kInvalidInput, error);
     error = output.CheckIncrementPlace(base);
@@ -313,6 +316,7 @@ int RunSave(const Context& context, const SaveFlags& flags) {
   const bool needs_consent = keys == nullptr && !flags.is_export && !flags.allows_clear_text;
   SaveSource source;
   error = Save(context, needs_consent, &output, &download, &source);
+  if (const std::string damage = base.FinishChecksum(); !damage.empty()) return Fail(kInvalidInput, damage);
   if (error.empty() && maybe_base != nullptr) error = CheckPart(output.part(), base);
   if (error.empty()) error = output.Keep();
   if (!error.empty()) return Fail(kError, error);
