@@ -13,6 +13,7 @@ from light_traffic import VALUE_BYTES
 from operator_tasks import TASKS, measure_tasks
 from quiet_cluster import measure_quiet_cluster
 from results import Figures, TaskResult
+from split import measure_closed_put, measure_split
 from sustained import measure_sustained
 
 
@@ -121,6 +122,22 @@ GROUPS = {
         optional=("keyway", "rocksdb"),
         is_default=False,
         keeps_all_runs=True,
+    ),
+    "split": Group(
+        measure_split,
+        {"pods": 150_000, "megabytes": 2000},
+        {"pods": 750, "megabytes": 10},
+        rounds=3,
+        compared=("keyway",),
+        is_default=False,
+    ),
+    "closed-put": Group(
+        measure_closed_put,
+        {"keys": 100_000, "seconds": 4, "prefixes": 100},
+        {"seconds": 1},
+        rounds=3,
+        compared=("keyway",),
+        is_default=False,
     ),
     "operator": Group(
         measure_tasks,

@@ -21,6 +21,7 @@ KEEPABLE = {
     "sustained": ("sustained",),
     "operator": ("operator",),
     "large": ("large",),
+    "split": ("split",),
 }
 OWN_SOURCE = "These figures are from"
 
@@ -44,6 +45,7 @@ BLOCKS = {
         "quiet": tables.format_quiet,
         "sustained": tables.format_sustained,
         "operator": task_tables.format_operator,
+        "split": tables.format_split,
     },
 }
 PRINTED_SECTIONS = [

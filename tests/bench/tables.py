@@ -112,6 +112,17 @@ CLUSTER_ROWS = [
     Row("write-cost", "cpu_us", "Three members, {rate} puts/s: CPU time per write, µs"),
     Row("write-cost", "thread_runs", "The same: thread runs per write"),
 ]
+SPLIT_ROWS = [
+    Row("split", "seconds", "Moving {pods:,} pods out of {megabytes:,} MB, from closing to the first read: s"),
+    Row("split", "close_s", "Of that, `prefix close`"),
+    Row("split", "save_s", "Of that, the incremental backup"),
+    Row("split", "restore_s", "Of that, the restore"),
+    Row("split", "start_s", "Of that, the first start"),
+    Row("split", "etcdutl_s", "`etcdutl snapshot restore` of the full backup: s"),
+    Row("split", "ratio", "The move / that restore"),
+    Row("closed-put", "open_per_second", "Put, 1,000 in flight, no closed prefix: requests/s"),
+    Row("closed-put", "closed_per_second", "The same with {prefixes} closed prefixes"),
+]
 HEADLINE_ROWS = [row for row in WORKLOAD_ROWS + CLUSTER_ROWS + REQUEST_ROWS if row.is_in_readme]
 
 
@@ -268,6 +279,15 @@ def format_main(results: Results) -> list[str]:
 
 def format_cluster(results: Results) -> list[str]:
     return format_rows(results, CLUSTER_ROWS, has_spread=True)
+
+
+def format_split(results: Results) -> list[str]:
+    rows = [
+        [row.title.format(**samples[0].parameters), format_median(samples, row.figure, True), str(len(samples))]
+        for row in SPLIT_ROWS
+        if (samples := results.select(row.group))
+    ]
+    return format_table(["Measurement", "Result", "Samples"], rows)
 
 
 def format_quiet(results: Results) -> list[str]:

@@ -17,6 +17,7 @@ from groups import GROUPS  # noqa: E402
 from light_traffic import PUTS_PER_SECOND  # noqa: E402
 from operated_store import OperatedStore  # noqa: E402
 from operator_tasks import STORE_TASKS, measure_tasks  # noqa: E402
+from split import measure_split  # noqa: E402
 from task_meter import TaskMeter  # noqa: E402
 
 
@@ -41,6 +42,16 @@ def test_the_tasks_of_a_large_store_run_beside_kubernetes_traffic() -> None:
 
     assert [(one.task, one.failure) for one in results] == [(name, "") for name in tasks]
     assert all(one.figures["writes"] > 0 for one in results), results
+
+
+@pytest.mark.slow
+def test_the_split_is_timed_beside_etcdutl(need: Callable[..., object]) -> None:
+    need(peers.etcdutl)
+
+    [figures] = measure_split("keyway", pods=200, megabytes=2)
+
+    steps = [figures[name] for name in ("close_s", "save_s", "restore_s", "start_s")]
+    assert min(steps) > 0 and sum(steps) == pytest.approx(figures["ratio"] * figures["etcdutl_s"])
 
 
 @pytest.mark.release
