@@ -22,8 +22,8 @@ struct MemberSummary {
   std::string store_plugin;
   std::vector<std::string> store_options;
   size_t member_count = 0;
-  std::vector<std::string> peers;  // NAME=URL for each URL in [cluster.members].
-  bool is_state_new = false;       // [cluster] state is "new".
+  std::vector<std::string> peers;                        // NAME=URL for each URL in [cluster.members].
+  bool is_state_new = false;                             // [cluster] state is "new".
   std::vector<std::string> restore_from, restore_flags;  // From [cluster].
   uint64_t quota_bytes = 0, request_bytes_max = 0, txn_ops_max = 0;  // From [limits].
   bool has_password_plugin = false;

@@ -27,7 +27,7 @@ START_LIMIT_S = 300
 def time_etcdutl(backup: pathlib.Path) -> float:
     directory = backup.with_name("etcd")
     os.sync()
-    machine.read_into_page_cache(backup.parent)
+    machine.read_into_page_cache(backup.parent, skipped_folders=())
     start = time.monotonic()
     run_keywayctl("snapshot", "restore", backup, f"--data-dir={directory}", program=peers.etcdutl())
     seconds = time.monotonic() - start
@@ -41,7 +41,7 @@ def time_move(source: Node, target: Node, full: pathlib.Path) -> tuple[Figures, 
     target.directory.mkdir(parents=True, exist_ok=True)
     target.config_path.write_text(target.config())
     os.sync()
-    machine.read_into_page_cache(full.parent)
+    machine.read_into_page_cache(full.parent, skipped_folders=())
     machine.read_into_page_cache(source.data_dir, skipped_folders=("log",))
     times = [time.monotonic()]
     ctl("prefix", "close", PODS, node=source)

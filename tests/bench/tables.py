@@ -113,7 +113,9 @@ CLUSTER_ROWS = [
     Row("write-cost", "thread_runs", "The same: thread runs per write"),
 ]
 SPLIT_ROWS = [
-    Row("split", "seconds", "Moving {pods:,} pods out of {megabytes:,} MB, from closing to the first read: s"),
+    Row(
+        "split", "seconds", "Moving {pods:,} pods out of {megabytes:,} MB, from closing to the first read: s"
+    ),
     Row("split", "close_s", "Of that, `prefix close`"),
     Row("split", "save_s", "Of that, the incremental backup"),
     Row("split", "restore_s", "Of that, the restore"),
@@ -283,7 +285,11 @@ def format_cluster(results: Results) -> list[str]:
 
 def format_split(results: Results) -> list[str]:
     rows = [
-        [row.title.format(**samples[0].parameters), format_median(samples, row.figure, True), str(len(samples))]
+        [
+            row.title.format(**samples[0].parameters),
+            format_median(samples, row.figure, True),
+            str(len(samples)),
+        ]
         for row in SPLIT_ROWS
         if (samples := results.select(row.group))
     ]

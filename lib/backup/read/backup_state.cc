@@ -124,7 +124,8 @@ std::string BackupState::CheckFile(const BackupFile& file, const BackupChain::Fi
          ". Restore fewer files or another chain; --skip-hash-check restores them as they are";
 }
 
-continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed, std::optional<Fingerprinter>* fingerprinter) {
+continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed,
+                                               std::optional<Fingerprinter>* fingerprinter) {
   auto file = std::make_unique<BackupFile>();
   const BackupOptions& options = folder_->options;
   const bool is_cut = step_count_ == cut_.step_count || cut_.point.revision != 0;

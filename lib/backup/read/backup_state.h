@@ -54,7 +54,8 @@ class BackupState final : private continuous::StepVisitor {
   // Visits the leases, users, roles or rules, by the name of their bucket in keyway/etcd_file.hpp.
   void Visit(std::string_view bucket,
              const std::function<void(std::string_view, std::string_view)>& visit) const;
-  void VisitRules(const std::function<void(uint32_t kind, std::string_view name, std::string_view value)>& visit) const;
+  void VisitRules(
+      const std::function<void(uint32_t kind, std::string_view name, std::string_view value)>& visit) const;
   // Visits the records after one revision up to another, in order. The files are read again, which may fail.
   absl::Status ReadRecords(int64_t after, int64_t up_to, const RecordVisitor& visit) const;
 

@@ -91,11 +91,12 @@ class PrefixCopyPlanner {
         if (!rule.is_purged || !PrefixesOverlap(name, prefix)) continue;
         std::string text =
             absl::StrCat(QuoteBackupKey(name), " was purged in the source, so this backup lacks keys of ",
-                         QuoteBackupKey(prefix), ". Use an earlier backup, from between revision ", rule.revision,
-                         " and the purge");
+                         QuoteBackupKey(prefix), ". Use an earlier backup, from between revision ",
+                         rule.revision, " and the purge");
         if (!prefix.starts_with(name)) {
-          absl::StrAppend(&text, ". If the new cluster does not need those keys, close ", QuoteBackupKey(prefix),
-                          ", reopen ", QuoteBackupKey(name), ", and save another backup");
+          absl::StrAppend(&text, ". If the new cluster does not need those keys, close ",
+                          QuoteBackupKey(prefix), ", reopen ", QuoteBackupKey(name),
+                          ", and save another backup");
         }
         return absl::FailedPreconditionError(text);
       }
@@ -116,7 +117,8 @@ class PrefixCopyPlanner {
   [[nodiscard]] std::string ExplainMissingProof(const std::string& prefix) const {
     const std::string name = QuoteBackupKey(prefix);
     if (!last_rules_status_.ok()) {
-      return absl::StrCat("cannot tell whether ", name, " has stayed closed since revision ", state_.revision(),
+      return absl::StrCat("cannot tell whether ", name, " has stayed closed since revision ",
+                          state_.revision(),
                           ", because the newest backup cannot be read: ", last_rules_status_.message());
     }
     if (const std::optional<int64_t> closed_at = FindClosingRevision(prefix)) {
@@ -124,12 +126,14 @@ class PrefixCopyPlanner {
                           state_.revision(), ", so the copy may lack writes. Restore revision ", *closed_at,
                           " or a later one");
     }
-    const std::string next = found_.maybe_chain != nullptr && found_.maybe_chain->kind == BackupChain::Kind::kContinuous
-                                 ? "wait a few seconds for the next upload, and try again"
-                                 : "and then save a backup from a member that has applied it. An incremental backup "
-                                   "(`snapshot save --base`) is enough, if you list it after the full one";
-    return absl::StrCat(name, " is not closed at the end of this backup, so the copy may lack later writes. Close it ",
-                        "in the source with `keywayctl prefix close`, ", next);
+    const std::string next =
+        found_.maybe_chain != nullptr && found_.maybe_chain->kind == BackupChain::Kind::kContinuous
+            ? "wait a few seconds for the next upload, and try again"
+            : "and then save a backup from a member that has applied it. An incremental backup "
+              "(`snapshot save --base`) is enough, if you list it after the full one";
+    return absl::StrCat(
+        name, " is not closed at the end of this backup, so the copy may lack later writes. Close it ",
+        "in the source with `keywayctl prefix close`, ", next);
   }
 
   absl::Status ProveComplete() {
@@ -141,7 +145,8 @@ class PrefixCopyPlanner {
         copy_.unproven_prefixes.push_back(prefix);
       } else {
         return absl::FailedPreconditionError(
-            ExplainMissingProof(prefix) + ". If all writers of the prefix had stopped before the restored revision " +
+            ExplainMissingProof(prefix) +
+            ". If all writers of the prefix had stopped before the restored revision " +
             "was saved, add --writers-stopped instead. That is the only way for a backup of etcd");
       }
     }
@@ -166,12 +171,13 @@ class PrefixCopyPlanner {
   absl::Status CheckNotEmpty() {
     for (const auto& [prefix, count] : key_counts_) {
       if (count != 0) continue;
-      const std::string text =
-          absl::StrCat("the backup has no key under ", QuoteBackupKey(prefix), " at revision ", state_.revision());
+      const std::string text = absl::StrCat("the backup has no key under ", QuoteBackupKey(prefix),
+                                            " at revision ", state_.revision());
       if (copy_.checksum.count() == 0) {
-        return absl::FailedPreconditionError(
-            text + ", and the new cluster would be empty. Check the prefix and the backup. If the prefix really has " +
-            "no keys, start a new cluster without a restore");
+        return absl::FailedPreconditionError(text +
+                                             ", and the new cluster would be empty. Check the prefix and the "
+                                             "backup. If the prefix really has " +
+                                             "no keys, start a new cluster without a restore");
       }
       if (!copy_.closed_at.contains(prefix))
         return absl::FailedPreconditionError(text + ". Correct that --prefix, or leave it out");
@@ -195,20 +201,23 @@ class PrefixCopyPlanner {
     });
     if (!read.ok() || other_keys.empty()) return read;
     const auto& [other_key, lease] = *other_keys.begin();
-    return absl::FailedPreconditionError(absl::StrCat(
-        "lease ", doctor::HexId(lease), " holds both ", QuoteBackupKey(first_keys_by_lease_.at(lease)),
-        ", which would be copied, and ", QuoteBackupKey(other_key), ", which would not. Its owner would renew it in ",
-        "only one cluster, and the keys in the other would expire. Add a --prefix for the second key. Or, in the ",
-        "source, delete that key, put it with another lease or let the lease expire, and then save another backup. ",
-        "Keys with this conflict: ", other_keys.size()));
+    return absl::FailedPreconditionError(
+        absl::StrCat("lease ", doctor::HexId(lease), " holds both ",
+                     QuoteBackupKey(first_keys_by_lease_.at(lease)), ", which would be copied, and ",
+                     QuoteBackupKey(other_key), ", which would not. Its owner would renew it in ",
+                     "only one cluster, and the keys in the other would expire. Add a --prefix for the "
+                     "second key. Or, in the ",
+                     "source, delete that key, put it with another lease or let the lease expire, and then "
+                     "save another backup. ",
+                     "Keys with this conflict: ", other_keys.size()));
   }
 
   [[nodiscard]] bool IsRuleKept(uint32_t kind, std::string_view name) const {
     if (kind == KW_RULE_SETTING) return !name.starts_with("backup.");
     if (kind == KW_RULE_QUOTA) {
       const std::string_view scope = name.substr(name.find(':') + 1);
-      return std::ranges::any_of(copy_.prefixes,
-                                 [scope](const std::string& prefix) { return PrefixesOverlap(prefix, scope); });
+      return std::ranges::any_of(
+          copy_.prefixes, [scope](const std::string& prefix) { return PrefixesOverlap(prefix, scope); });
     }
     // The keys of an inner prefix may have moved to a third cluster, and must not come back into use here.
     if (kind == KW_RULE_CLOSED_PREFIX)
@@ -225,8 +234,9 @@ class PrefixCopyPlanner {
       if (kind == KW_RULE_HISTORY || kind == KW_RULE_FAILOVER) return;
       copy_.rules.push_back({kind, std::string(name), std::string(value), IsRuleKept(kind, name)});
       if (kind != KW_RULE_CLOSED_PREFIX || !copy_.rules.back().is_kept) return;
-      copy_.warnings.push_back(QuoteBackupKey(name) + " was closed by itself, and stays closed in the new cluster, " +
-                               "because its keys may have moved elsewhere. To open it, also give it as a --prefix");
+      copy_.warnings.push_back(
+          QuoteBackupKey(name) + " was closed by itself, and stays closed in the new cluster, " +
+          "because its keys may have moved elsewhere. To open it, also give it as a --prefix");
     });
     copy_.source_ids.erase(0);
   }
@@ -249,8 +259,9 @@ bool PrefixCopy::Contains(const BackupState& state, const BackupRecord& record) 
 }
 
 absl::StatusOr<PrefixCopy> PlanPrefixCopy(const PrefixCopyRequest& request,
-                                          const std::vector<std::string>& sources, const RestoreTarget& target,
-                                          const FoundBackup& found, const RecordCheck& check) {
+                                          const std::vector<std::string>& sources,
+                                          const RestoreTarget& target, const FoundBackup& found,
+                                          const RecordCheck& check) {
   return PrefixCopyPlanner(request, found).Run(sources, target, check);
 }
 

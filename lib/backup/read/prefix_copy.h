@@ -52,8 +52,9 @@ using RecordCheck = std::function<absl::Status(const BackupRecord&)>;
 // time or a revision, the backups are read again up to their end, because only the last rules show that a prefix has stayed
 // closed. FAILED_PRECONDITION means that the backup is valid, but unfit for the request.
 absl::StatusOr<PrefixCopy> PlanPrefixCopy(const PrefixCopyRequest& request,
-                                          const std::vector<std::string>& sources, const RestoreTarget& target,
-                                          const FoundBackup& found, const RecordCheck& check);
+                                          const std::vector<std::string>& sources,
+                                          const RestoreTarget& target, const FoundBackup& found,
+                                          const RecordCheck& check);
 
 // Returns the key in quotes, with escapes for bytes that are not printable.
 std::string QuoteBackupKey(std::string_view key);

@@ -42,7 +42,8 @@ class PrefixCopyTest : public testing::Test {
     FoundBackup found;
     const BackupOptions options = {.may_omit_keys = true, .needed_prefixes = request.prefixes};
     EXPECT_EQ(FindBackup({path_}, target, options, &found), absl::OkStatus());
-    return PlanPrefixCopy(request, {path_}, target, found, [](const BackupRecord&) { return absl::OkStatus(); });
+    return PlanPrefixCopy(request, {path_}, target, found,
+                          [](const BackupRecord&) { return absl::OkStatus(); });
   }
   testing::AssertionResult IsRefused(const std::string& text, const PrefixCopyRequest& request,
                                      int64_t revision = 0) {
@@ -53,7 +54,9 @@ class PrefixCopyTest : public testing::Test {
   }
 
  private:
-  static std::string EncodeKey(const std::string& key) { return std::string{0x0a, static_cast<char>(key.size())} + key; }
+  static std::string EncodeKey(const std::string& key) {
+    return std::string{0x0a, static_cast<char>(key.size())} + key;
+  }
   bbolt::Layout Fill(EtcdFile* file) const {
     int64_t revision = 1;
     for (const auto& [bytes, is_delete] : records_)
@@ -168,7 +171,8 @@ TEST_F(PrefixCopyTest, KeepsOnlyTheRulesThatSuitTheNewCluster) {
   Put("t/a/asked/1");
   for (const char* prefix : {"t/", "t/a/", "t/a/asked/", "t/a/moved/", "u/"}) Close(prefix);
   for (const char* name : {"backup.every", "limits.quota_bytes"}) AddRule(KW_RULE_SETTING, name, "1");
-  for (const char* name : {"children:t/", "prefix:t/a/x", "prefix:t/b/"}) AddRule(KW_RULE_QUOTA, name, "keys=1");
+  for (const char* name : {"children:t/", "prefix:t/a/x", "prefix:t/b/"})
+    AddRule(KW_RULE_QUOTA, name, "keys=1");
   AddRule(KW_RULE_LIMIT, "user=u", "requests=1");
   AddRule(KW_RULE_FAILOVER, "failovers", "");
   AddRule(KW_RULE_HISTORY, "history", EncodeHistory({Fork{.id = 5}, Fork{.id = 6}}));

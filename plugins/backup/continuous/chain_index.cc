@@ -149,10 +149,12 @@ PlaceStatus ListChainHeads(const Context& context, BackupPlace* place, uint64_t 
   return FindEnds(place, std::move(segments), &out->heads);
 }
 
-absl::Status CheckNotSharedWithSource(const Context& context, BackupPlace* place, const HistoryRecord& history) {
+absl::Status CheckNotSharedWithSource(const Context& context, BackupPlace* place,
+                                      const HistoryRecord& history) {
   if (!IsPrefixCopy(history)) return absl::OkStatus();
   HeadListing listing;
-  if (const PlaceStatus status = ListChainHeads(context, place, 0, &listing); !status.ok()) return ToStatus(status);
+  if (const PlaceStatus status = ListChainHeads(context, place, 0, &listing); !status.ok())
+    return ToStatus(status);
   for (const ChainHead& head : listing.heads) {
     const continuous::ChainLabel& label = head.label;
     if (std::ranges::none_of(std::array{label.member, label.history, label.parent},
@@ -160,8 +162,10 @@ absl::Status CheckNotSharedWithSource(const Context& context, BackupPlace* place
       continue;
     }
     return absl::FailedPreconditionError(
-        "the destination has backups of the cluster from which this one was copied with `snapshot restore --prefix`, "
-        "and a restore of that cluster could choose this one's backups. Set [backup] to to a folder of its own, and "
+        "the destination has backups of the cluster from which this one was copied with `snapshot restore "
+        "--prefix`, "
+        "and a restore of that cluster could choose this one's backups. Set [backup] to to a folder of its "
+        "own, and "
         "restart the members");
   }
   return absl::OkStatus();

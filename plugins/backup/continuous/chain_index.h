@@ -62,7 +62,8 @@ absl::Status UploadMark(const Context& context, BackupPlace* place, continuous::
 // Lists the chains of one cluster, or of all if `cluster` is 0.
 PlaceStatus ListChainHeads(const Context& context, BackupPlace* place, uint64_t cluster, HeadListing* out);
 // Fails if the cluster is a copy of another cluster's prefixes, and the destination has backups of that cluster.
-absl::Status CheckNotSharedWithSource(const Context& context, BackupPlace* place, const HistoryRecord& history);
+absl::Status CheckNotSharedWithSource(const Context& context, BackupPlace* place,
+                                      const HistoryRecord& history);
 // Keeps the chains that began in this branch of `history`, in the shared part of an ancestor that has only one branch, or
 // in an unknown history. With members = "all", only this member's chains count.
 void KeepOwnHeads(const Context& context, const HistoryRecord& history, uint64_t branch,

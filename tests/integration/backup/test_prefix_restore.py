@@ -100,7 +100,9 @@ def test_a_snapshot_of_etcd_needs_the_statement_and_a_copy_can_be_split_again(
     make_cluster: Factory, make_target: Factory, need: Factory, tmp_path: pathlib.Path
 ) -> None:
     need(peers.etcd)
-    etcd = make_cluster(1, of="etcd", tls="0", etcd_flags=["--heartbeat-interval=10", "--election-timeout=100"]).one
+    etcd = make_cluster(
+        1, of="etcd", tls="0", etcd_flags=["--heartbeat-interval=10", "--election-timeout=100"]
+    ).one
     pods, revision = fill(etcd), etcd.client.revision()
     snapshot = save(etcd, tmp_path / "etcd.db")
     first, second = make_target(encryption="0").one, make_target(name="second").one
@@ -172,11 +174,20 @@ def test_settings_that_were_copied_from_the_source_are_refused(
 ) -> None:
     fill(source)
     words = (save(source, tmp_path / "full.db"), COPY, STOPPED)
-    for flag, text in (("--replace", "empty directory"), ("--bump-revision=1000", "at least"), ("--prefix=/a", "end")):
+    for flag, text in (
+        ("--replace", "empty directory"),
+        ("--bump-revision=1000", "at least"),
+        ("--prefix=/a", "end"),
+    ):
         assert text in restore(source, *words, flag, code=BAD_ARGUMENTS)
     assert "needs --prefix" in restore(source, words[0], STOPPED, code=BAD_ARGUMENTS)
     assert "belongs to the source's member" in restore(source, *words, code=BAD_INPUT)
+    (tmp_path / "manual").mkdir()
+    save(source, tmp_path / "manual/other.db")
     targets = {
+        "backups of the source": make_target(
+            name="manual", observers=make_backup_section(tmp_path / "manual")
+        ).one,
         "its own folder": make_target(name="folder", observers=make_backup_section(tmp_path)).one,
         "restore_from": make_target(name="auto", cluster_options=[f'restore_from = ["{words[0]}"]']).one,
     }
@@ -195,7 +206,9 @@ def test_the_copy_never_writes_into_the_backup_folder_of_the_source(
     source = make_cluster(1, tls="0", encryption="0", observers=make_backup_section(folder)).one
     pods = fill(source)
     backup = save(source, tmp_path / "full.db")
-    wait_until("the upload", lambda: source.metric("keyway_backup_saved_revision") >= source.client.revision())
+    wait_until(
+        "the upload", lambda: source.metric("keyway_backup_saved_revision") >= source.client.revision()
+    )
     source.stop()
     files = set(folder.iterdir())
     target = make_target(encryption="0", observers=make_backup_section(folder))
@@ -264,6 +277,8 @@ def test_damage_in_a_large_full_backup_fails_the_increment_and_the_copy(
     full.write_bytes(full.read_bytes().replace(b'"peerURLs"', b'"peerURLz"'))
     target = make_target().one
 
-    assert "is damaged" in ctl("snapshot", "save", tmp_path / "new.inc", "--base", full, node=source, code=BAD_INPUT)
+    assert "is damaged" in ctl(
+        "snapshot", "save", tmp_path / "new.inc", "--base", full, node=source, code=BAD_INPUT
+    )
     assert "is damaged" in restore(target, full, increment, COPY, STOPPED, code=BAD_INPUT)
     assert not list(tmp_path.glob("new.inc*")) and not list(target.data_dir.rglob("*.mdb"))

@@ -39,8 +39,8 @@ using RevisionQuery = std::function<absl::StatusOr<int64_t>(BackupFolder* folder
 }
 
 // The query runs in a child process, because only SIGKILL interrupts a call on a hung mount.
-absl::StatusOr<std::string> RunTextQuery(const BackupDestination& destination, std::chrono::nanoseconds timeout,
-                                         const FolderQuery& query) {
+absl::StatusOr<std::string> RunTextQuery(const BackupDestination& destination,
+                                         std::chrono::nanoseconds timeout, const FolderQuery& query) {
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) return absl::ErrnoToStatus(errno, "cannot create a pipe");
   const pid_t child = ::fork();
@@ -92,7 +92,8 @@ absl::StatusOr<BackupDestination> ReadBackupDestination(const std::string& confi
   if (config_file.empty()) return absl::NotFoundError("only --config names the backup's destination");
   absl::StatusOr<MemberSummary> member = ReadMemberSummary(config_file, data_directory);
   if (!member.ok()) return member.status();
-  if (member->backup_options["to"].empty()) return absl::NotFoundError(config_file + " has no [backup] destination");
+  if (member->backup_options["to"].empty())
+    return absl::NotFoundError(config_file + " has no [backup] destination");
   return MakeBackupDestination(member->backup_options);
 }
 
@@ -113,7 +114,10 @@ absl::StatusOr<std::set<uint64_t>> QueryWriterIds(const BackupDestination& desti
         if (IsMissingDirectory(folder->where)) return std::string();
         if (absl::Status status = folder->FindChains(); !status.ok()) return status;
         std::set<uint64_t> ids;
-        for (const BackupHistory& history : folder->histories) {
+        for (BackupHistory& history : folder->histories) {
+          if (history.cluster == 0)
+            folder->ReadOrigin(&history);  // The names of manual backups tell nothing.
+          ids.insert(GetHistoryId(history.record));
           ids.insert({history.history, history.parent});
           ids.insert(history.writers.begin(), history.writers.end());
         }

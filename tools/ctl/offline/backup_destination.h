@@ -36,7 +36,7 @@ absl::StatusOr<int64_t> QueryHighestManualRevision(const BackupDestination& dest
 // Reads those files of a folder whose chains are already known. It has no deadline, and does not fork.
 absl::StatusOr<int64_t> ReadHighestManualRevision(BackupFolder* folder);
 
-// Returns the IDs of the members and histories in the names of the backups. It may leave out some of more than 500.
+// Returns the IDs of the members and histories that have backups there. It may leave out some of more than 500.
 absl::StatusOr<std::set<uint64_t>> QueryWriterIds(const BackupDestination& destination,
                                                   std::chrono::nanoseconds timeout);
 

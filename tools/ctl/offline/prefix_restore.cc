@@ -43,18 +43,20 @@ absl::Status CheckPeersDiffer(const PrefixTarget& target, const BackupFile& back
   for (const std::string& member : ReadBackupMembers(backup)) {
     const std::string address = ExtractPeerAddress(member);
     // Single members on different machines share the default address.
-    const bool is_default = target.peers.size() == 1 && (address == "localhost:2380" || address == "127.0.0.1:2380");
-    if (address.empty() || is_default || std::ranges::count(target.peers, address, ExtractPeerAddress) == 0) continue;
-    return absl::FailedPreconditionError(
-        absl::StrCat("the peer address ", address, " belongs to the source's member ",
-                     Quoted(member.substr(0, member.find('='))), ", which keeps running. Give the new cluster its ",
-                     "own hosts or ports in [cluster.members] or --initial-cluster"));
+    const bool is_default =
+        target.peers.size() == 1 && (address == "localhost:2380" || address == "127.0.0.1:2380");
+    if (address.empty() || is_default || std::ranges::count(target.peers, address, ExtractPeerAddress) == 0)
+      continue;
+    return absl::FailedPreconditionError(absl::StrCat(
+        "the peer address ", address, " belongs to the source's member ",
+        Quoted(member.substr(0, member.find('='))), ", which keeps running. Give the new cluster its ",
+        "own hosts or ports in [cluster.members] or --initial-cluster"));
   }
   return absl::OkStatus();
 }
 
-absl::Status CheckBackupFolderDiffers(const RestoreFlags& flags, const PrefixTarget& target, const PrefixCopy& copy,
-                                      FoundBackup* found) {
+absl::Status CheckBackupFolderDiffers(const RestoreFlags& flags, const PrefixTarget& target,
+                                      const PrefixCopy& copy, FoundBackup* found) {
   if (target.backup_folder.empty()) return absl::OkStatus();
   bool is_shared = std::ranges::any_of(flags.files, [&](const std::string& source) {
     const size_t slash = source.rfind('/');
@@ -64,10 +66,10 @@ absl::Status CheckBackupFolderDiffers(const RestoreFlags& flags, const PrefixTar
   for (const uint64_t id : target.backup_writers.value_or(std::set<uint64_t>()))
     is_shared = is_shared || copy.source_ids.contains(id);
   if (is_shared) {
-    return absl::FailedPreconditionError(
-        absl::StrCat("[backup] to in ", target.config_file, " is ", target.backup_folder,
-                     ", which holds backups of the source. A later restore of the source could choose the new ",
-                     "cluster's backups, which have only these prefixes. Give the new cluster its own folder"));
+    return absl::FailedPreconditionError(absl::StrCat(
+        "[backup] to in ", target.config_file, " is ", target.backup_folder,
+        ", which holds backups of the source. A later restore of the source could choose the new ",
+        "cluster's backups, which have only these prefixes. Give the new cluster its own folder"));
   }
   if (!target.backup_writers.ok()) {
     found->notes.push_back(absl::StrCat("cannot check that [backup] to has no backups of the source: ",
@@ -78,15 +80,17 @@ absl::Status CheckBackupFolderDiffers(const RestoreFlags& flags, const PrefixTar
 }
 
 absl::Status CheckAutomaticRestore(const PrefixTarget& target) {
-  const bool selects_prefixes = std::ranges::any_of(
-      target.restore_flags, [](const std::string& flag) { return flag == "--prefix" || flag.starts_with("--prefix="); });
+  const bool selects_prefixes = std::ranges::any_of(target.restore_flags, [](const std::string& flag) {
+    return flag == "--prefix" || flag.starts_with("--prefix=");
+  });
   for (const std::string& source : target.restore_from) {
-    if (selects_prefixes || (!target.backup_folder.empty() && IsSameBackupFolder(source, target.backup_folder)))
+    if (selects_prefixes ||
+        (!target.backup_folder.empty() && IsSameBackupFolder(source, target.backup_folder)))
       continue;
-    return absl::FailedPreconditionError(
-        absl::StrCat("[cluster] restore_from in ", target.config_file, " names ", source,
-                     ", which is not the new cluster's [backup] to. After the loss of its disks, the new cluster ",
-                     "would restore all keys from there. Remove the option, or name the new cluster's own folder"));
+    return absl::FailedPreconditionError(absl::StrCat(
+        "[cluster] restore_from in ", target.config_file, " names ", source,
+        ", which is not the new cluster's [backup] to. After the loss of its disks, the new cluster ",
+        "would restore all keys from there. Remove the option, or name the new cluster's own folder"));
   }
   return absl::OkStatus();
 }
@@ -96,7 +100,8 @@ absl::Status CheckAutomaticRestore(const PrefixTarget& target) {
 absl::Status CompletePrefixFlags(RestoreFlags* flags) {
   const PrefixCopyRequest& request = flags->prefix_copy;
   if (request.prefixes.empty())
-    return request.has_stopped_writers ? absl::InvalidArgumentError("--writers-stopped needs --prefix") : absl::OkStatus();
+    return request.has_stopped_writers ? absl::InvalidArgumentError("--writers-stopped needs --prefix")
+                                       : absl::OkStatus();
   for (const std::string& prefix : request.prefixes) {
     if (IsClosablePrefix(prefix)) continue;
     return absl::InvalidArgumentError("--prefix " + Quoted(prefix) +
@@ -104,12 +109,14 @@ absl::Status CompletePrefixFlags(RestoreFlags* flags) {
   }
   if (flags->replaces_data) {
     return absl::InvalidArgumentError(
-        "--prefix cannot be combined with --replace, which could replace a member of the source with a part of its "
+        "--prefix cannot be combined with --replace, which could replace a member of the source with a part "
+        "of its "
         "keys. Restore into an empty directory");
   }
   if (flags->bump != 0 && flags->bump < kPrefixBumpMin) {
     return absl::InvalidArgumentError(absl::StrCat(
-        "with --prefix, --bump-revision must be at least ", kPrefixBumpMin, ", which is the default. The source keeps ",
+        "with --prefix, --bump-revision must be at least ", kPrefixBumpMin,
+        ", which is the default. The source keeps ",
         "writing, and a client that has seen a revision beyond the new cluster's silently misses changes"));
   }
   flags->bump = std::max(flags->bump, kPrefixBumpMin);
@@ -124,7 +131,8 @@ absl::StatusOr<PrefixTarget> ReadPrefixTarget(const RestoreFlags& flags, const b
   if (flags.config_file.empty()) {
     target.config_file = "the base file";
     if (const base_config::Section* const backup = base.Find("backup")) {
-      for (const base_config::Option& option : backup->options) backup_options[option.key] = backup->GetText(option.key);
+      for (const base_config::Option& option : backup->options)
+        backup_options[option.key] = backup->GetText(option.key);
     }
     if (const base_config::Section* const cluster = base.Find("cluster")) {
       for (const base_config::Option& option : cluster->options) {
@@ -151,10 +159,9 @@ absl::StatusOr<PrefixCopy> PlanPrefixRestore(const RestoreFlags& flags, const Pr
   absl::Status status = CheckPeersDiffer(target, found->state->last_file());
   if (status.ok()) status = CheckAutomaticRestore(target);
   if (!status.ok()) return status;
-  absl::StatusOr<PrefixCopy> copy =
-      PlanPrefixCopy(flags.prefix_copy, flags.files, flags.target, *found, [](const BackupRecord& record) {
-        return CheckImportedSize("key", record.key, record.value.size());
-      });
+  absl::StatusOr<PrefixCopy> copy = PlanPrefixCopy(
+      flags.prefix_copy, flags.files, flags.target, *found,
+      [](const BackupRecord& record) { return CheckImportedSize("key", record.key, record.value.size()); });
   status = copy.ok() ? CheckBackupFolderDiffers(flags, target, *copy, found) : copy.status();
   if (!status.ok()) return status;
   found->notes.insert(found->notes.end(), copy->warnings.begin(), copy->warnings.end());

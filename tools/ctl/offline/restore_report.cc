@@ -70,7 +70,9 @@ std::string ContinueRuleList(const std::vector<std::string>& texts) {
   constexpr size_t kShownMax = 20;
   std::string list;
   for (size_t i = 0; i < texts.size() && i < kShownMax; ++i) list += ", " + texts[i];
-  return texts.size() <= kShownMax ? list : list + " and " + std::to_string(texts.size() - kShownMax) + " more rules";
+  return texts.size() <= kShownMax
+             ? list
+             : list + " and " + std::to_string(texts.size() - kShownMax) + " more rules";
 }
 
 void AddPrefixCopy(const PrefixCopy* maybe_copy, const BackupState& state, Json* json) {
@@ -128,7 +130,8 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
   std::string text = "Restored up to revision " + std::to_string(revision);
   if (flags.bump != 0) text += ", and bumped it to " + std::to_string(revision + flags.bump);
   // An age means another time on the next member.
-  std::string same = flags.target.time_ms ? "with --time " + FormatPointInTime(*flags.target.time_ms) : "the same files";
+  std::string same =
+      flags.target.time_ms ? "with --time " + FormatPointInTime(*flags.target.time_ms) : "the same files";
   // The source keeps adding to its folder.
   if (maybe_copy != nullptr && found.is_folder && !flags.target.time_ms && flags.target.revision == 0)
     same = "with --time " + FormatPointInTime(found.state->point().time_ms);
@@ -136,8 +139,7 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
   text += "." + DescribeRestoreSource(found);
   if (maybe_copy != nullptr) text += DescribePrefixCopy(*maybe_copy, *found.state);
   text +=
-      "\nCluster ID: " + cluster + "\nVoters: " + voters + "\nRestore " +
-      same +
+      "\nCluster ID: " + cluster + "\nVoters: " + voters + "\nRestore " + same +
       " on every voter before you start any of them, and check that all print this cluster ID. Set [cluster] "
       "state = \"existing\" on every member, unless it is \"auto\": with \"new\", members that were not "
       "restored would serve an empty store. With etcd's flags, that is --initial-cluster-state.";
@@ -148,7 +150,8 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
   PrintExtraLine(text);
 }
 
-void ReportDryRun(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy, FoundBackup* found) {
+void ReportDryRun(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
+                  FoundBackup* found) {
   BackupState& state = *found->state;
   const auto count = [&state](std::string_view bucket) { return CountBucketItems(state, bucket); };
   const bool has_auth = HasAuthentication(state);
@@ -169,8 +172,9 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
   if (maybe_copy != nullptr) {
     text += DescribePrefixCopy(*maybe_copy, state);
   } else {
-    text += "\nKeys: " + std::to_string(state.GetKeys().size()) + ", leases: " + std::to_string(count("lease")) +
-            ", users: " + std::to_string(count("authUsers")) + ", authentication: " + (has_auth ? "on" : "off");
+    text += "\nKeys: " + std::to_string(state.GetKeys().size()) +
+            ", leases: " + std::to_string(count("lease")) + ", users: " + std::to_string(count("authUsers")) +
+            ", authentication: " + (has_auth ? "on" : "off");
   }
   PrintLine(text + "\nThis was a dry run. Nothing was written.");
 }

@@ -15,6 +15,7 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
                    const FoundBackup& found, Keywayd::Said said);
 
 // Prints what a restore would create.
-void ReportDryRun(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy, FoundBackup* found);
+void ReportDryRun(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
+                  FoundBackup* found);
 
 }  // namespace keyway::ctl
