@@ -50,10 +50,10 @@ void ClientTracker::OnRequestSucceeded(const kw_request& request, const kw_reply
 
 // These events bypass the log, which never has the names of keys.
 void ClientTracker::NoteRuleChange(const kw_rule_request& request) const {
-  const std::string_view kind = request.rule_kind == KW_RULE_QUOTA   ? "quota"
-                                : request.rule_kind == KW_RULE_LIMIT ? "limit"
+  const std::string_view kind = request.rule_kind == KW_RULE_QUOTA           ? "quota"
+                                : request.rule_kind == KW_RULE_LIMIT         ? "limit"
                                 : request.rule_kind == KW_RULE_CLOSED_PREFIX ? "closed_prefix"
-                                                                     : "rule";
+                                                                             : "rule";
   const kw_field fields[] = {{"rule", ToSlice(kind)}, {"name", request.name}, {"value", request.value}};
   recorder_->NoteEvent(KW_LOG_INFO, request.req.kind == KW_REQ_RULE_SET ? "rule_set" : "rule_removed",
                        fields);

@@ -78,10 +78,14 @@ def test_close_purge_and_reopen(node: Any) -> None:
     assert "Warning: /typo/ has no keys" in output and "The only member has applied" in output
     node.client.put(b"other", b"")
     again = run_json(node, "prefix", "close", PODS)
-    assert again["prefixes"] == [{"prefix": b64(PODS.encode()), "state": "closed", "revision": revision, "keys": 3}]
+    assert again["prefixes"] == [
+        {"prefix": b64(PODS.encode()), "state": "closed", "revision": revision, "keys": 3}
+    ]
     assert (again["members"], again["lagging_members"]) == (1, [])
     # The commands' own reads must not make the operator look like a forgotten client.
-    assert run(node, "prefix", "list", "-w", "simple").splitlines()[0] == f"{PODS}, closed, {revision}, 3, none"
+    assert (
+        run(node, "prefix", "list", "-w", "simple").splitlines()[0] == f"{PODS}, closed, {revision}, 3, none"
+    )
 
     assert is_refused(node)
     (client,) = wait_until("the client", lambda: run_json(node, "prefix", "list")["prefixes"][0]["clients"])
@@ -113,7 +117,9 @@ def test_bad_arguments_need_no_cluster(verb: str) -> None:
     def refuse(*arguments: str) -> str:
         return str(run_keywayctl("--endpoints=unix://absent", "prefix", verb, *arguments, code=128).stderr)
 
-    assert f'Run: keywayctl prefix {verb} /a/ /registry/pods/ "/b c/"' in refuse("/a/", "/registry/pods", "/b c")
+    assert f'Run: keywayctl prefix {verb} /a/ /registry/pods/ "/b c/"' in refuse(
+        "/a/", "/registry/pods", "/b c"
+    )
     assert "at least one prefix" in refuse() and "none may be empty" in refuse("/a/", "")
 
 
@@ -265,7 +271,11 @@ def test_close_trusts_only_members_that_have_reached_the_rule() -> None:
     others = [make_report(2, 9), make_report(3, 99, role="fenced"), make_report(4, 99, is_partial=True)]
     error = close_on_scripted_cluster([[own, *others, make_report(5, 10)]], "1ms", 1).stderr
     assert "3 of 5 members" in error and "m5" not in error
-    for line in ("m2 (ID 2) is 1 log entry behind", "m3 (ID 3) is fenced", "m4 (ID 4) is waiting for a snapshot"):
+    for line in (
+        "m2 (ID 2) is 1 log entry behind",
+        "m3 (ID 3) is fenced",
+        "m4 (ID 4) is waiting for a snapshot",
+    ):
         assert line in error
 
     silent = [make_report(1, 0, error="late"), make_report(2, 9)]
@@ -339,11 +349,16 @@ def test_the_rule_survives_a_restart_and_reaches_a_new_member(make_cluster: Any)
 
 
 @pytest.mark.slow
-def test_watches_and_mirrors_end(node: Any, make_cluster: Any, need: Any, label: str, tmp_path: pathlib.Path) -> None:
+def test_watches_and_mirrors_end(
+    node: Any, make_cluster: Any, need: Any, label: str, tmp_path: pathlib.Path
+) -> None:
     other = make_cluster(1, tls="0", name=f"{label}-other").one
     watch = [need(peers.etcdctl), f"--endpoints={node.endpoint}", "watch", "--prefix", PODS, "--rev=1"]
     mirror = make_ctl_command(node, "make-mirror", f"--prefix={PODS}", other.endpoint)
-    with Background(tmp_path / "watch", watch) as etcdctl, Background(tmp_path / "mirror", mirror) as mirroring:
+    with (
+        Background(tmp_path / "watch", watch) as etcdctl,
+        Background(tmp_path / "mirror", mirror) as mirroring,
+    ):
         etcdctl.wait_for("PUT", 3)
         wait_until("the copy", lambda: len(read_all(other)) == 3)
         run(node, "prefix", "close", PODS)
@@ -352,12 +367,16 @@ def test_watches_and_mirrors_end(node: Any, make_cluster: Any, need: Any, label:
     with Background(tmp_path / "resumed", watch) as resumed:
         assert resumed.wait() != 0 and "required revision has been compacted" in resumed.err.read_text()
         assert resumed.read_lines() == []
-    with Background(tmp_path / "wider", make_ctl_command(node, "make-mirror", "--prefix=/app/", other.endpoint)):
+    with Background(
+        tmp_path / "wider", make_ctl_command(node, "make-mirror", "--prefix=/app/", other.endpoint)
+    ):
         wait_until("the wider copy", lambda: read_all(other) == read_all(node))
 
 
 @pytest.mark.slow
-def test_a_restore_of_a_continuous_backup_keeps_the_rule(make_cluster: Any, label: str, tmp_path: pathlib.Path) -> None:
+def test_a_restore_of_a_continuous_backup_keeps_the_rule(
+    make_cluster: Any, label: str, tmp_path: pathlib.Path
+) -> None:
     node = fill(make_cluster(1, tls="0", observers=make_section(tmp_path / "backups")).one)
     wait_until_saved(node)
     for verb, state in (("close", ("closed", 3)), ("purge", ("purged", 0))):
@@ -375,6 +394,23 @@ def test_a_restore_of_a_continuous_backup_keeps_the_rule(make_cluster: Any, labe
 
 
 @pytest.mark.slow
+def test_the_new_cluster_has_the_checksum_of_the_restore(
+    node: Any, make_cluster: Any, label: str, tmp_path: pathlib.Path
+) -> None:
+    lease = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3600)).ID
+    node.client.KV.Put(rpc.PutRequest(key=KEYS[1], value=b"new", lease=lease))
+    run(node, "prefix", "close", PODS)
+    run(node, "snapshot", "save", tmp_path / "full.db")
+    target = make_cluster(1, start=False, tls="0", name=f"{label}-target").one
+    output = restore(target, tmp_path / "full.db", "--prefix", PODS)
+    target.start()
+    source_sum, target_sum = (
+        run(one, "prefix", "checksum", PODS).partition(", at")[0] for one in (node, target)
+    )
+    assert source_sum.startswith("Keys: 3,") and source_sum == target_sum and source_sum in output
+
+
+@pytest.mark.slow
 def test_etcd_has_a_checksum_but_no_rule(node: Any, make_cluster: Any, need: Any, label: str) -> None:
     need(peers.etcd)
     etcd = fill(make_cluster(1, of="etcd", tls="0", name=f"{label}-etcd").one)
@@ -382,5 +418,7 @@ def test_etcd_has_a_checksum_but_no_rule(node: Any, make_cluster: Any, need: Any
     assert run(etcd, "prefix", "checksum", PODS) == run(node, "prefix", "checksum", PODS)
     assert "stop all writers instead" in run(etcd, "prefix", "close", PODS, code=1)
     assert etcd.client.KV.Range(rpc.RangeRequest(key=KEYS[0], range_end=prefix_end(KEYS[0]))).count == 3
-    done = run_keywayctl("migrate", "check", f"--from={node.endpoint}", f"--endpoints={etcd.endpoint}", code=None)
+    done = run_keywayctl(
+        "migrate", "check", f"--from={node.endpoint}", f"--endpoints={etcd.endpoint}", code=None
+    )
     assert "The source has a closed prefix" in done.stdout + done.stderr

@@ -173,8 +173,9 @@ class PrefixCommand {
       // The keys of a wider closed prefix must stay as they were copied.
       const keywaypb::PrefixRule& outer = *FindEnclosingRule(rules_, prefix);
       if (outer.is_purged() || std::ranges::count(prefixes_, outer.prefix()) != 0) continue;
-      return Fail(kError, absl::StrCat("cannot purge ", QuoteForTerminal(prefix), " inside the closed prefix ",
-                                       QuoteForTerminal(outer.prefix()), ". Purge or reopen that prefix first"));
+      return Fail(kError,
+                  absl::StrCat("cannot purge ", QuoteForTerminal(prefix), " inside the closed prefix ",
+                               QuoteForTerminal(outer.prefix()), ". Purge or reopen that prefix first"));
     }
     RefusedClients refused;
     refused.Read(&client_);

@@ -13,6 +13,7 @@ namespace keyway::ctl {
 namespace {
 
 constexpr std::chrono::milliseconds kPropagationPoll{25};
+constexpr int kOwnReportAttempts = 3;
 
 // Returns an empty text if the member has applied the entry.
 std::string DescribeMemberLag(const keywaypb::MemberReport& report, uint64_t index) {
@@ -64,10 +65,14 @@ RulePropagation AwaitRulePropagation(Client* client, Deadline deadline) {
   Progress progress;
   progress.Report("waiting for all members");
   RulePropagation result;
-  for (uint64_t index = 0;;) {
+  uint64_t index = 0;
+  for (int attempts = 1;; ++attempts) {
     CheckPropagation(client, &index, &result);
     const Deadline now = std::chrono::steady_clock::now();
-    if ((result.member_count != 0 && result.lagging.empty()) || now >= deadline) return result;
+    if (result.member_count != 0 && result.lagging.empty()) return result;
+    // A busy member can be late with its own report, without which no other member can be judged.
+    const bool lacks_own_report = result.member_count == 0 && client->status().ok();
+    if (now >= deadline && (!lacks_own_report || attempts >= kOwnReportAttempts)) return result;
     client->SleepUntil(now + kPropagationPoll);
   }
 }
