@@ -103,6 +103,7 @@ NodeHost::NodeHost(const Kernel& kernel, const Dependencies& dependencies)
 void NodeHost::OnRulesChanged(uint32_t kind) {
   NameMembersInLogs(kernel_.members());  // The first call precedes the connections to peers.
   PolicyHost::OnRulesChanged(kind);
+  FollowClosedPrefixes();
 }
 
 void NodeHost::OnTick() {
@@ -115,6 +116,7 @@ void NodeHost::OnTick() {
   ProbeFreshness();
   clients_.OnTick(kernel_);
   RecordVitals();
+  FollowClosedPrefixes();
   site_lag_.RecordTick(CollectReplicationFacts(kernel_, reports_));
 }
 
@@ -199,9 +201,12 @@ void NodeHost::RecordVitals() {
            confirmed_us_ == 0 ? 0 : (confirmed_us_ * 1000) + (CountTicksPerProbe() * tick_ns),
        .first_unsynced_index = durable_index < kernel_.raft().last_index() ? durable_index + 1 : 0,
        .is_store_stalled = kernel_.published().impairment == KW_IMPAIRED_APPLY_STALLED,
-       .is_way_back_lost = IsWayBackLost(kernel_),
-       .maybe_closed_prefixes =
-           kernel_.is_partial() ? nullptr : &kernel_.rules().OfKind(KW_RULE_CLOSED_PREFIX)});
+       .is_way_back_lost = IsWayBackLost(kernel_)});
+}
+
+void NodeHost::FollowClosedPrefixes() {
+  if (kernel_.is_partial()) return;
+  deps_.vitals->FollowClosedPrefixes(kernel_.rules().OfKind(KW_RULE_CLOSED_PREFIX), kernel_.now_ns());
 }
 
 void NodeHost::OnTurnEnd(bool is_last) {

@@ -73,6 +73,7 @@ class NodeHost final : public PolicyHost {
   }
   bool IsStarvedOfCpu() override;
 
+  void FollowClosedPrefixes();
   void FollowMemoryLevel();
   void ProbeFreshness();
   void RecordVitals();

@@ -158,9 +158,12 @@ void Vitals::RecordTick(const Tick& tick) {
   figures_.read_valid_until_ns = tick.read_valid_until_ns;
   figures_.elections = election_times_ns_.size();
   figures_.is_way_back_lost = tick.is_way_back_lost;
-  if (tick.maybe_closed_prefixes == nullptr) return;
-  closed_prefix_clients_.ForgetOld(*tick.maybe_closed_prefixes, now_ns);
-  closed_prefix_count_ = tick.maybe_closed_prefixes->size();
+}
+
+void Vitals::FollowClosedPrefixes(const ClosedPrefixClients::Rules& rules, uint64_t now_ns) {
+  closed_prefix_clients_.ForgetOld(rules, now_ns);
+  const std::lock_guard lock(mutex_);
+  closed_prefix_count_ = rules.size();
   closed_prefix_client_count_ = closed_prefix_clients_.CountClients();
 }
 

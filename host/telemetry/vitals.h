@@ -40,8 +40,6 @@ class Vitals {
     uint64_t first_unsynced_index = 0;  // It is 0 if the whole log is durable.
     bool is_store_stalled = false;
     bool is_way_back_lost = false;  // A migration no longer keeps etcd current.
-    // The rules of the closed prefixes. They are unknown while a snapshot is being installed.
-    const ClosedPrefixClients::Rules* maybe_closed_prefixes = nullptr;
   };
 
   // The arguments must outlive this object.
@@ -69,6 +67,8 @@ class Vitals {
   void RecordClosedPrefixUse(std::string_view prefix, const kw_caller& caller, uint64_t now_ns) {
     closed_prefix_clients_.RecordRefusal(prefix, caller, now_ns);
   }
+  // Call it for each tick, and when the rules change.
+  void FollowClosedPrefixes(const ClosedPrefixClients::Rules& rules, uint64_t now_ns);
   void RecordTick(const Tick& tick);
   // [any] Takes the values of the limits by name. Earlier refusals no longer count after a change.
   void SetLimits(const std::map<std::string, std::string>& rules);

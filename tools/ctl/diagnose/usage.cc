@@ -11,6 +11,7 @@
 #include "output/quoting.h"
 #include "output/show.h"
 #include "client/watcher.h"
+#include "prefix/closed_prefixes.h"
 
 namespace keyway::ctl {
 namespace {
@@ -41,17 +42,20 @@ std::string GroupOf(const std::string& key, const UsageFlags& flags) {
 
 using Groups = std::map<std::string, Usage>;
 
-int CountKeys(Client* client, const UsageFlags& flags, Groups* groups) {
+// `maybe_closed` is the closed prefix that holds these keys. It refuses only the reads that lie inside it.
+int CountKeys(Client* client, const UsageFlags& flags, const keywaypb::PrefixRule* maybe_closed, Groups* groups) {
   groups->clear();  // An earlier attempt may have counted a part.
   etcdserverpb::RangeRequest request;
   request.set_key(flags.prefix);
   SetRange(true, false, request.mutable_key(), request.mutable_range_end());
+  if (maybe_closed != nullptr) request.set_range_end(PrefixEnd(maybe_closed->prefix()) + '\0');
   // In pieces: neither side holds all of it.
   const auto rpc = client->Start(kRangeStream);
   rpc->Send(request, true);
   etcdserverpb::RangeStreamResponse piece;
   while (rpc->Receive(&piece)) {
     for (const auto& pair : piece.range_response().kvs()) {
+      if (!pair.key().starts_with(flags.prefix)) return kOk;
       Usage& usage = (*groups)[GroupOf(pair.key(), flags)];
       ++usage.keys;
       usage.bytes += static_cast<int64_t>(pair.key().size() + pair.value().size());
@@ -132,9 +136,12 @@ int RunUsage(const Context& context, const UsageFlags& flags) {
   Client client(context);
   Groups groups;
   RetryPolicy policy = RetryPolicy::Repeatable();
-  int code = client.Retry(&policy, [&] { return CountKeys(&client, flags, &groups); });
+  const PrefixRules rules =
+      flags.prefix.find('/') == std::string::npos ? PrefixRules() : ReadPrefixRules(&client, /*is_serializable=*/true);
+  const keywaypb::PrefixRule* const maybe_closed = FindEnclosingRule(rules, flags.prefix);
+  int code = client.Retry(&policy, [&] { return CountKeys(&client, flags, maybe_closed, &groups); });
   if (code == kOk) code = CountHistory(&client, flags, &groups);
-  if (code == kOk) code = CountWrites(&client, flags, &groups);
+  if (code == kOk && maybe_closed == nullptr) code = CountWrites(&client, flags, &groups);
   if (code != kOk) return client.Report(code);
   std::vector<std::pair<std::string, Usage>> rows(groups.begin(), groups.end());
   std::stable_sort(rows.begin(), rows.end(), [](const auto& a, const auto& b) {
