@@ -9,8 +9,8 @@
 #include <utility>
 
 #include "host/admission/gate.h"
-#include "host/node/wakeup_probe.h"
 #include "host/memory/memory_guard.h"
+#include "host/node/wakeup_probe.h"
 #include "host/policy/policy_host.h"
 #include "host/reports/member_reports.h"
 #include "host/system/activity_meter.h"

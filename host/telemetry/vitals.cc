@@ -163,8 +163,7 @@ void Vitals::RecordTick(const Tick& tick) {
 void Vitals::FollowClosedPrefixes(const ClosedPrefixClients::Rules& rules, uint64_t now_ns) {
   closed_prefix_clients_.ForgetOld(rules, now_ns);
   const std::lock_guard lock(mutex_);
-  closed_prefix_count_ = rules.size();
-  closed_prefix_client_count_ = closed_prefix_clients_.CountClients();
+  closed_counts_ = {.prefixes = rules.size(), .clients = closed_prefix_clients_.CountClients()};
 }
 
 Vitals::Figures Vitals::SumSeconds() const {
@@ -276,10 +275,10 @@ void Vitals::WriteMetrics(MetricSink* sink) const {
               "Rules of `keywayctl limit` that block, and have not expired.",
               static_cast<double>(ListBlockingRules().size()));
   sink->Gauge("keyway_closed_prefixes", "Closed and purged prefixes that this member has applied.",
-              static_cast<double>(closed_prefix_count_));
+              static_cast<double>(closed_counts_.prefixes));
   sink->Gauge("keyway_closed_prefix_clients",
               "Clients that this member refused within the last minute because they use a closed prefix.",
-              static_cast<double>(closed_prefix_client_count_));
+              static_cast<double>(closed_counts_.clients));
 }
 
 }  // namespace keyway

@@ -114,6 +114,9 @@ class Vitals {
     Vote failed_client, refused_client, over_quota_client;
     bool has_slow_write = false, has_failed_watch = false;
   };
+  struct ClosedCounts {
+    size_t prefixes = 0, clients = 0;
+  };
   struct Figures {
     uint64_t requests = 0, failed = 0, refused = 0, over_quota = 0, denied = 0;
     uint64_t starved_ns = 0, read_valid_until_ns = 0, elections = 0;
@@ -149,7 +152,7 @@ class Vitals {
 
   mutable std::mutex mutex_;  // Guards what follows.
   Figures figures_;
-  size_t closed_prefix_count_ = 0, closed_prefix_client_count_ = 0;
+  ClosedCounts closed_counts_;
   std::array<Episodes, kSymptomNames.size()> episodes_;
   std::map<std::string, std::string> limits_;
   bool are_limits_new_ = false;
