@@ -40,8 +40,6 @@ class Vitals {
     uint64_t first_unsynced_index = 0;  // It is 0 if the whole log is durable.
     bool is_store_stalled = false;
     bool is_way_back_lost = false;  // A migration no longer keeps etcd current.
-    // The rules of the closed prefixes. They are unknown while a snapshot is being installed.
-    const ClosedPrefixClients::Rules* maybe_closed_prefixes = nullptr;
   };
 
   // The arguments must outlive this object.
@@ -69,6 +67,8 @@ class Vitals {
   void RecordClosedPrefixUse(std::string_view prefix, const kw_caller& caller, uint64_t now_ns) {
     closed_prefix_clients_.RecordRefusal(prefix, caller, now_ns);
   }
+  // Call it for each tick, and when the rules change.
+  void FollowClosedPrefixes(const ClosedPrefixClients::Rules& rules, uint64_t now_ns);
   void RecordTick(const Tick& tick);
   // [any] Takes the values of the limits by name. Earlier refusals no longer count after a change.
   void SetLimits(const std::map<std::string, std::string>& rules);
@@ -114,6 +114,9 @@ class Vitals {
     Vote failed_client, refused_client, over_quota_client;
     bool has_slow_write = false, has_failed_watch = false;
   };
+  struct ClosedCounts {
+    size_t prefixes = 0, clients = 0;
+  };
   struct Figures {
     uint64_t requests = 0, failed = 0, refused = 0, over_quota = 0, denied = 0;
     uint64_t starved_ns = 0, read_valid_until_ns = 0, elections = 0;
@@ -149,7 +152,7 @@ class Vitals {
 
   mutable std::mutex mutex_;  // Guards what follows.
   Figures figures_;
-  size_t closed_prefix_count_ = 0, closed_prefix_client_count_ = 0;
+  ClosedCounts closed_counts_;
   std::array<Episodes, kSymptomNames.size()> episodes_;
   std::map<std::string, std::string> limits_;
   bool are_limits_new_ = false;
