@@ -93,7 +93,7 @@ keyway_test(NAME host_test
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
           telemetry/directory_probe_test.cc restart/restart_schedule_test.cc node/wakeup_probe_test.cc
           live/edited_options_test.cc restart/start_setup_test.cc
-          ../kernel/api/kernel_test.cc
+          ../kernel/api/kernel_test.cc policy/closed_prefixes_test.cc
   LIBS keyway_memory keyway_policy keyway_reports keyway_restart)
 # These tests use a fake member, and link none of the kernel's replicated logic.
 keyway_test(NAME gates_test

@@ -38,6 +38,16 @@ TEST(KeyAccessesTest, ATransactionHasTheVerbsOfAllItsParts) {
   EXPECT_EQ(DescribeAccesses(request.req), "put p;put q;read q;delete q;read c;read r/*;delete d;read d;");
 }
 
+TEST(KeyAccessesTest, APurgeDeletesItsPrefix) {
+  kw_rule_request request = {.req = {.kind = KW_REQ_RULE_SET},
+                             .rule_kind = KW_RULE_CLOSED_PREFIX,
+                             .name = Slice("/p/"),
+                             .value = Slice("purged")};
+  EXPECT_EQ(DescribeAccesses(request.req), "delete /p/*;");
+  request.value = Slice("closed");
+  EXPECT_EQ(DescribeAccesses(request.req), "");
+}
+
 TEST(KeyAccessesTest, TheKeysOfALargeLeaseBecomeOneRange) {
   std::vector<std::string> keys;
   for (size_t i = 0; i <= KeyAccesses::kLeaseKeysMax; ++i) keys.push_back("/a/" + std::to_string(1000 + i));

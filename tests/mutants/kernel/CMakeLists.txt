@@ -44,7 +44,8 @@ set(world ${CMAKE_SOURCE_DIR}/tests/sim/world)
 add_executable(mutants_defects_test defects.cc ${world}/compaction_test.cc
   ${world}/damaged_snapshot_test.cc ${world}/auto_state_test.cc ${world}/membership_test.cc ${world}/old_copy_test.cc
   ${world}/site_test.cc ${world}/users_test.cc ${world}/slowness_test.cc ${world}/stranger_test.cc ${world}/two_clusters_test.cc
-  ${world}/failover_test.cc ${world}/round_trips_test.cc ${CMAKE_SOURCE_DIR}/kernel/service/early_digest_test.cc
+  ${world}/failover_test.cc ${world}/round_trips_test.cc ${world}/closed_prefix_test.cc
+  ${CMAKE_SOURCE_DIR}/kernel/service/early_digest_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/raft/raft_explorer_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/raft_shortcuts_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/replica/membership/joining_test.cc ${CMAKE_SOURCE_DIR}/kernel/engine/store_writer_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/lease/lease_table_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/raft_replication_test.cc

@@ -54,6 +54,8 @@ constexpr Defect kDefects[] = {
     {mutant::kLaneGoesOn, "StoreWriterTest.FailsEverythingAfterAFailedWrite"},
     {mutant::kAskedAtTheDoorOnly, "Users.WhatWasRevokedIsOverAtEveryMember"},
     {mutant::kWatchOutlivesRight, "Users.WhatWasRevokedIsOverAtEveryMember"},
+    {mutant::kClosedPrefixWritten, "ClosedPrefix.IsExactUnderFaults"},
+    {mutant::kSnapshotKeepsWatches, "ClosedPrefix.IsExactUnderFaults"},
     {mutant::kUnprovenHeard, "Stranger.ChangesNothingUnderTheIdOfAMemberThatHasNotStarted"},
     {mutant::kLearnerFences, "Stranger.IsALearnerWhoFencesItsLeader"},
     {mutant::kSilenceIgnored, "Slowness.AFrozenLeaderIsReplacedWithinHalfASecond"},

@@ -182,6 +182,10 @@ namespace keyway::mutant {
   X(kAskedAtTheDoorOnly, "asked-at-the-door-only",                                                           \
     "U1: what a user may is not looked at when a command is applied")                                        \
   X(kWatchOutlivesRight, "watch-outlives-right", "U1: a watch goes on after the right to it was revoked")    \
+  X(kClosedPrefixWritten, "closed-prefix-written",                                                           \
+    "P1: a closed prefix is not checked when a command is applied")                                          \
+  X(kSnapshotKeepsWatches, "snapshot-keeps-watches",                                                         \
+    "P2: a watch goes on although a snapshot has closed its prefix")                                         \
   X(kNameUnsynced, "name-unsynced", "D6 #6368: the name of a new segment is not made durable")               \
   X(kTornTailRefused, "torn-tail-refused", "D7 #15069: a log that ends in a torn write does not open")       \
   X(kDataUnchecked, "data-unchecked", "D7 #11924: the data of an entry is not checked")                      \
