@@ -19,6 +19,7 @@
 #include "output/progress.h"
 #include "backup/read/remote_backup.h"
 #include "output/show.h"
+#include "prefix/closed_prefixes.h"
 #include "snapshot/snapshot_encryption.h"
 #include "snapshot/snapshot_folder.h"
 
@@ -297,6 +298,9 @@ int RunSave(const Context& context, const SaveFlags& flags) {
       return Fail(kBadArguments,
                   "an incremental backup cannot go to standard output, because it is verified before it is "
                   "kept. Specify a file");
+    std::optional<Fingerprinter> fingerprinter;
+    base.FingerprintWhileOpening(&fingerprinter);
+    base.DeferChecksum();  // The member reads its store meanwhile.
     std::string error = OpenWithProgress(flags.base, BackupFile::Checksum::kNeeded, flags.endpoint, &base);
     if (!error.empty()) return Fail(kInvalidInput, error);
     error = output.CheckIncrementPlace(base);
@@ -313,12 +317,18 @@ int RunSave(const Context& context, const SaveFlags& flags) {
   const bool needs_consent = keys == nullptr && !flags.is_export && !flags.allows_clear_text;
   SaveSource source;
   error = Save(context, needs_consent, &output, &download, &source);
+  if (const std::string damage = base.FinishChecksum(); !damage.empty()) return Fail(kInvalidInput, damage);
   if (error.empty() && maybe_base != nullptr) error = CheckPart(output.part(), base);
   if (error.empty()) error = output.Keep();
   if (!error.empty()) return Fail(kError, error);
   if (!source.doubt.empty()) WarnOfStaleSource(context, source);
   if (keys == nullptr && !needs_consent && !flags.is_quiet && IsEncryptedMember(context, source.endpoint))
     WarnOfClearText(flags.file, flags.is_export ? kClearExportRemedy : "");
+  if (flags.is_export) {
+    Client client(AllowLocalLogin(context), {source.endpoint});
+    const PrefixRules rules = ReadPrefixRules(&client, /*is_serializable=*/true);
+    for (const keywaypb::PrefixRule& rule : rules.prefixes()) WarnOfExportedRule(rule.prefix(), rule.is_purged());
+  }
   if (output.is_stdout() || flags.is_quiet) return kOk;
   PrintLine("Snapshot saved at " + flags.file);
   if (RunsAsEtcdTool() && !download.server_version().empty()) {
