@@ -180,7 +180,7 @@ def test_a_group_without_results_for_all_servers_leaves_no_figure(publish_sample
     readme, sizing, page = publish_samples(samples)
 
     assert "777" not in readme + sizing + page and "Kubernetes nodes" not in readme
-    assert sizing.count(publish.NOT_MEASURED) == 3 and page.count(publish.NOT_MEASURED) == 4
+    assert sizing.count(publish.NOT_MEASURED) == 3 and page.count(publish.NOT_MEASURED) == 5
     assert "make run" in readme and "## Method" in page
 
 

@@ -80,6 +80,7 @@ TEST(PrefixChecksumTest, CoversEveryFieldButNotTheOrder) {
   const PrefixChecksum::Key a = {"a", "1", 2, 3, 4, 5};
   const PrefixChecksum::Key b = {"b", "2", 2, 3, 4, 5};
 
+  EXPECT_EQ(hash({a}), "315b6ddd19f9b6c7") << "operators compare the values of different releases";
   EXPECT_EQ(hash({a, b}), hash({b, a}));
   EXPECT_NE(hash({a, b}), hash({{"a", "2", 2, 3, 4, 5}, {"b", "1", 2, 3, 4, 5}}));
   const std::set<std::string> variants = {hash({a}),

@@ -13,6 +13,7 @@ from harness import peers
 from harness.backups import everything, restore
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
+from harness.continuous_backup import IntermittentStore
 from harness.ctl import ctl, run_ctl, run_keywayctl
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -262,6 +263,31 @@ def test_a_continuous_backup_proves_only_the_last_closing(
     assert "was purged" in restore(targets[1], folder, COPY, STOPPED, code=BAD_INPUT)
     assert "Complete" in restore(targets[1], folder, COPY, f"--revision={revision}")
     assert everything(targets[1].start().client) == (revision + BUMP, pods)
+
+
+def test_a_copy_from_an_encrypted_bucket_leaves_the_bucket_unchanged(
+    make_cluster: Factory, make_target: Factory
+) -> None:
+    with IntermittentStore() as store:
+        source = make_cluster(1, tls="0", encryption="1", observers=store.make_backup_section()).one
+        wait_until("the first upload", lambda: source.metric("keyway_backup_saved_revision"))
+        pods = fill(source)
+        ctl("prefix", "close", PODS, node=source)
+        revision = source.client.put(b"/nodes/later", b"v").header.revision
+        wait_until("the upload", lambda: source.metric("keyway_backup_saved_revision") >= revision)
+        source.stop()
+        objects = dict(store.objects)
+        target = make_target(observers=store.make_backup_section())
+        target.one.encryption = source.encryption
+
+        assert "its own folder" in restore(target.one, store.url, COPY, env=store.environment, code=BAD_INPUT)
+        target.options["observers"] = []
+        assert "Complete" in restore(target.one, store.url, COPY, env=store.environment)
+
+        assert store.objects == objects
+    assert everything(target.start().one.client) == (revision + BUMP, pods)
+    history = json.loads(ctl("cluster", "history", "-w", "json", node=target.one))
+    assert json.dumps(history).count("forkRevision") == 1, history
 
 
 def test_damage_in_a_large_full_backup_fails_the_increment_and_the_copy(
