@@ -12,7 +12,7 @@
 //
 // Merges. The small files are merged once, into a small first level, and the output is cut between tables.
 // Records are appended in key order, so their files overlap nothing, and move down the levels without
-// being copied. See docs/internals/disk-io.md.
+// being copied. See plugins/DISK_IO.md.
 //
 // Full disk. A batch goes to memory, so it is Sync() that finds the disk full, and Write() that refuses
 // from then on. RocksDB looks for room every five seconds, and then goes on with what it has in memory.

@@ -16,13 +16,13 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 import machine
 import publish
 import servers
-import tables
 import task_tables
 from groups import GROUPS, TRAFFIC
 from kubernetes_workload import ANCHORS, OverloadError
 from results import Results, Sample, Setup, TaskResult
 
 from harness import paths, peers
+from harness.build_label import read_build_label
 
 NODES_MIN, NODES_MAX = 10, ANCHORS[-1][0]
 MEGABYTES_MIN = 10
@@ -109,21 +109,12 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
     )
     add("--build-kind", metavar="TEXT", help="describe Keyway's build (default: from its compiler flags)")
     add("--publish", action="store_true", help="write all saved results into the manual and the README")
-    add(
-        "--keep",
-        nargs="+",
-        choices=list(publish.KEEPABLE),
-        default=[],
-        help="with --publish, leave the published figures of these groups unchanged",
-    )
     arguments = parser.parse_args(words)
     arguments.only = select_tasks(arguments.only)
     if error := find_task_option_error(arguments):
         parser.error(error)
     if arguments.quick and arguments.publish:
         parser.error("the results of --quick cannot be published")
-    if arguments.keep and not arguments.publish:
-        parser.error("--keep needs --publish")
     if arguments.rounds is not None and arguments.rounds < 1:
         parser.error("--rounds must be at least 1")
     if arguments.nodes is not None and not NODES_MIN <= arguments.nodes <= NODES_MAX:
@@ -143,7 +134,7 @@ def open_results(arguments: argparse.Namespace) -> Results:
             raise ValueError(f"{program} is missing. Run `make bench`, and check KEYWAY_BUILD.")
     paths.WORK.mkdir(parents=True, exist_ok=True)
     setup = Setup(
-        keyway=machine.read_version(paths.KEYWAYD),
+        keyway=read_build_label(),
         build=arguments.build_kind or machine.describe_build(paths.BUILD),
         etcd=machine.read_version(peers.etcd()),
         machine=machine.describe_machine(),
@@ -221,14 +212,13 @@ def run(arguments: argparse.Namespace) -> list[str]:
     results = Results.load(arguments.results) if arguments.report else open_results(arguments)
     for name in () if arguments.report else arguments.only:
         problems += measure_group(name, results, arguments)
-    sections = [format_section(results) for format_section in publish.PRINTED_SECTIONS]
-    print("", *tables.join_paragraphs(*sections), sep="\n")
+    print("", *publish.format_all(results), sep="\n")
     print(f"\nThe results are in {arguments.results}.")
     if arguments.publish and problems:
         print("Nothing was published. To publish these results anyway, run again with --report --publish.")
     elif arguments.publish:
-        publish.publish(results, paths.ROOT, arguments.keep)
-        print(f"Updated {', '.join(publish.BLOCKS)} and {publish.CHART}.")
+        publish.publish(results, paths.ROOT)
+        print(f"Updated {', '.join(publish.BLOCKS)}, {publish.README} and {publish.CHART}.")
         if incomplete := publish.list_incomplete_groups(results):
             print(f"These groups lack a server, and were left out: {', '.join(incomplete)}.")
     return problems

@@ -1,53 +1,25 @@
 # SPDX-License-Identifier: Apache-2.0
 """Draws the README's figures as an SVG chart, with a pair of bars for each."""
 
-import dataclasses
 import html
-import statistics
+from collections.abc import Sequence
 
 import tables
-from results import Results
+from headlines import Comparison
 
-WIDTH, MARGIN, HEADER_HEIGHT, ROW_HEIGHT, FOOTER_HEIGHT = 880, 16, 44, 40, 32
+WIDTH, MARGIN, HEADER_HEIGHT, ROW_HEIGHT, FOOTER_HEIGHT = 880, 16, 44, 36, 32
 BAR_LEFT, BAR_WIDTH_MAX, BAR_HEIGHT = 460, 220, 12
 # The chart has its own background, so it stays legible on a page whose theme differs from the browser's.
 STYLE = """
 svg { font: 13px Helvetica, Arial, sans-serif; fill: #1f2328 }
 .page { fill: #ffffff } .rule { fill: #d1d9e0 } .keyway { fill: #0969da } .etcd { fill: #8c959f }
 .small { font-size: 12px } .verdict { font-weight: bold; text-anchor: end }
+.worse { fill: #cf222e }
 @media (prefers-color-scheme: dark) {
   svg { fill: #f0f6fc } .page { fill: #0d1117 } .rule { fill: #3d444d } .keyway { fill: #58a6ff } .etcd { fill: #6e7681 }
+  .worse { fill: #ff7b72 }
 }
 """
-
-
-@dataclasses.dataclass(frozen=True)
-class Comparison:
-    title: str
-    keyway: float
-    etcd: float
-    is_higher_better: bool
-
-    def describe_factor(self) -> str:
-        factor = float(f"{max(self.keyway, self.etcd) / min(self.keyway, self.etcd):.2g}")
-        if factor == 1:
-            return "equal"
-        is_better = (self.keyway > self.etcd) == self.is_higher_better
-        return f"{tables.format_number(factor)}&#215; {'better' if is_better else 'worse'}"
-
-
-def list_comparisons(results: Results) -> list[Comparison]:
-    """Leaves out a row that has no ratio, as when a server failed."""
-    comparisons = []
-    for row in tables.HEADLINE_ROWS:
-        sides = [
-            tables.list_values(results.select(row.group, name), row.figure) for name in ("keyway", "etcd")
-        ]
-        keyway, etcd = (statistics.median(values or [0]) for values in sides)
-        if keyway > 0 and etcd > 0:
-            title = row.title.format(**results.select(row.group)[0].parameters).replace("`", "")
-            comparisons.append(Comparison(title, keyway, etcd, row.figure.endswith("per_second")))
-    return comparisons
 
 
 def draw_bar(server: str, left: int, top: int, width: int, label: str) -> str:
@@ -60,20 +32,16 @@ def draw_bar(server: str, left: int, top: int, width: int, label: str) -> str:
 def draw_row(row: Comparison, top: int) -> list[str]:
     lines = [
         f'<rect class="rule" x="{MARGIN}" y="{top}" width="{WIDTH - 2 * MARGIN}" height="1"/>',
-        f'<text x="{MARGIN}" y="{top + 25}">{html.escape(row.title)}</text>',
-        f'<text class="verdict" x="{WIDTH - MARGIN}" y="{top + 25}">{row.describe_factor()}</text>',
+        f'<text x="{MARGIN}" y="{top + 23}">{html.escape(row.title)}</text>',
+        f'<text class="verdict {row.verdict}" x="{WIDTH - MARGIN}" y="{top + 23}">{row.describe_factor()}</text>',
     ]
-    for server, value, offset in (("keyway", row.keyway, 7), ("etcd", row.etcd, 22)):
+    for server, value, offset in (("keyway", row.keyway, 6), ("etcd", row.etcd, 20)):
         width = max(1, round(BAR_WIDTH_MAX * value / max(row.keyway, row.etcd)))
         lines.append(draw_bar(server, BAR_LEFT, top + offset, width, tables.format_number(value)))
     return lines
 
 
-def draw_chart(results: Results) -> str:
-    """Returns an empty string if there is nothing to compare."""
-    rows, setup = list_comparisons(results), results.setup
-    if not rows:
-        return ""
+def draw_chart(rows: Sequence[Comparison]) -> str:
     height = HEADER_HEIGHT + ROW_HEIGHT * len(rows) + FOOTER_HEIGHT
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}">',
@@ -81,12 +49,12 @@ def draw_chart(results: Results) -> str:
         "<title>Keyway and etcd under the same loads</title>",
         f"<style>{STYLE}</style>",
         '<rect class="page" width="100%" height="100%" rx="6"/>',
-        draw_bar("keyway", BAR_LEFT, 18, BAR_HEIGHT, f"Keyway {setup.keyway}"),
-        draw_bar("etcd", BAR_LEFT + 140, 18, BAR_HEIGHT, f"etcd {setup.etcd}"),
+        draw_bar("keyway", BAR_LEFT, 18, BAR_HEIGHT, "Keyway"),
+        draw_bar("etcd", BAR_LEFT + 140, 18, BAR_HEIGHT, "etcd"),
         f'<text class="verdict" x="{WIDTH - MARGIN}" y="28">Keyway is</text>',
     ]
     for number, row in enumerate(rows):
         lines += draw_row(row, HEADER_HEIGHT + ROW_HEIGHT * number)
-    note = html.escape(f"Each row has its own scale. {setup.machine}.")
+    note = "Each row has its own scale. Puts, ranges, watches and tasks use one member unless stated."
     lines += [f'<text class="small" x="{MARGIN}" y="{height - 12}">{note}</text>', "</svg>", ""]
     return "\n".join(lines)

@@ -3,55 +3,55 @@
 
 import dataclasses
 import pathlib
-import re
-from collections.abc import Sequence
+from collections.abc import Callable
 
 import chart
+import headlines
 import tables
 import task_tables
 from groups import GROUPS
 from results import Results
+from sections import Section, merge_sections, split_sections
 
-NOT_MEASURED = "This release has no published measurement here."
+README = "README.md"
 PAGE = "docs/reference/benchmarks.md"
 CHART = "docs/reference/benchmarks.svg"
-# The groups that take long, with their blocks. The first block is the one that can name its own build and machine.
-KEEPABLE = {
-    "quiet": ("quiet", "small"),
-    "sustained": ("sustained",),
-    "operator": ("operator",),
-    "large": ("large",),
-}
-OWN_SOURCE = "These figures are from"
+FAILOVER_CONDITION = "That failover needs closed connections. A frozen or lost leader takes at least 250 ms."
+# Returns the tables of a block, each with its title and notes. A table without samples has no lines.
+ListTables = Callable[[Results], list[list[str]]]
 
 
-def format_readme(results: Results) -> list[str]:
-    image = [f"![Keyway and etcd under the same loads]({CHART})"] if chart.list_comparisons(results) else []
-    return tables.join_paragraphs(image, tables.format_headlines(results))
+def combine(*formatters: Callable[[Results], list[str]]) -> ListTables:
+    return lambda results: [format_table(results) for format_table in formatters]
 
 
-BLOCKS = {
-    "README.md": {"benchmark": format_readme},
+BLOCKS: dict[str, dict[str, ListTables]] = {
     "docs/operate/sizing.md": {
-        "sizing": tables.format_sizes,
-        "small": tables.format_small_cluster,
-        "large": task_tables.format_large,
+        "sizing": combine(tables.format_sizes),
+        "small": combine(tables.format_small_cluster),
+        "large": task_tables.list_large_tables,
     },
     PAGE: {
-        "setup": tables.format_setup,
-        "benchmark": tables.format_main,
-        "cluster": tables.format_cluster,
-        "quiet": tables.format_quiet,
-        "sustained": tables.format_sustained,
-        "operator": task_tables.format_operator,
+        "workload": combine(tables.format_kubernetes),
+        "requests": combine(tables.format_requests),
+        "faults": combine(tables.format_faults),
+        "cluster": combine(tables.format_cluster),
+        "quiet": combine(tables.format_quiet),
+        "sustained": combine(tables.format_sustained),
+        "operator": task_tables.list_operator_tables,
     },
 }
-PRINTED_SECTIONS = [
+PRINTED_BLOCKS = [
     *BLOCKS[PAGE].values(),
-    tables.format_memory,
-    tables.format_engines,
-    tables.format_compression,
+    task_tables.list_large_tables,
+    combine(tables.format_memory, tables.format_engines, tables.format_compression),
 ]
+
+
+def format_all(results: Results) -> list[str]:
+    """Returns the command's output, which also has the groups that no page shows."""
+    printed = [table for list_tables in PRINTED_BLOCKS for table in list_tables(results)]
+    return tables.join_paragraphs(*printed, [tables.format_label(results)])
 
 
 def list_incomplete_groups(results: Results) -> list[str]:
@@ -63,52 +63,57 @@ def list_incomplete_groups(results: Results) -> list[str]:
     ]
 
 
-def replace_block(text: str, name: str, lines: list[str]) -> str:
+def split_at_block(text: str, name: str) -> tuple[str, str, str]:
+    """Returns the text before the block's content, the content, and the text after it."""
     begin, end = f"<!-- {name} results: begin -->\n", f"<!-- {name} results: end -->"
     before, _, rest = text.partition(begin)
     if (text.count(begin), text.count(end), rest.count(end)) != (1, 1, 1):
         raise ValueError(f"it must have one pair of '{name} results' comments")
-    return before + begin + "\n".join(lines or [NOT_MEASURED]) + "\n" + end + rest.partition(end)[2]
+    content, _, after = rest.partition(end)
+    return before + begin, content, end + after
 
 
 def read_block(text: str, name: str) -> str:
-    return text.partition(f"<!-- {name} results: begin -->\n")[2].partition(f"<!-- {name} results: end -->")[
-        0
-    ]
+    return split_at_block(text, name)[1]
 
 
-def quote_tasks(page: str) -> list[str]:
-    """Returns the README's sentences on the first backup and the sustained size of the benchmarks page.
+def replace_block(text: str, name: str, lines: list[str]) -> str:
+    before, _, after = split_at_block(text, name)
+    return before + "".join(f"{line}\n" for line in lines) + after
 
-    They come from the page instead of the samples, so that they also follow a block that was kept.
-    """
-    operator, sustained = read_block(page, "operator"), read_block(page, "sustained")
-    # A table has its conditions, a blank line, and then its rows.
-    backup = re.search(
-        r"^(.+)\. A pair of figures is Keyway / etcd:\n\n(?:\|.*\n)*?\| Backup +\| +([\d.,]+)[^|]*\| +([\d.,]+)",
-        operator,
-        re.MULTILINE,
+
+def list_comparisons(page: str) -> list[headlines.Comparison]:
+    sections = [section for block in BLOCKS[PAGE] for section in split_sections(read_block(page, block))]
+    return headlines.list_comparisons(sections)
+
+
+def format_readme(page: str) -> list[str]:
+    """The chart is the only place of the figures. Its alternative text leads to the tables."""
+    rows = list_comparisons(page)
+    verdicts = [row.verdict for row in rows]
+    summary = (
+        f"Of {len(rows)} measurements, Keyway is better than etcd in {verdicts.count('better')} "
+        f"and worse in {verdicts.count('worse')}. The benchmarks page has them as tables."
     )
-    lines = [f"A backup of {backup[1]} took {backup[2]} s, and etcd's {backup[3]} s."] if backup else []
-    lines += re.findall(r"(?m)^One member with .* sustained .*$", sustained)
-    if lines and OWN_SOURCE in operator + sustained:
-        lines.append(f"These runs have [their own builds and machines]({PAGE}#sustained-load).")
-    return lines
+    builds = " and ".join(dict.fromkeys(row.build for row in rows))
+    sustained = headlines.describe_sustained_sizes(split_sections(read_block(page, "sustained")))
+    return tables.join_paragraphs(
+        [f"![{summary}]({CHART})"] if rows else [],
+        [FAILOVER_CONDITION, f"The chart shows {builds}."] if rows else [],
+        [*sustained, f"See the [rule for sustained load]({PAGE}#sustained-load)."] if sustained else [],
+    )
 
 
-def list_kept_blocks(texts: dict[str, str], groups: Sequence[str]) -> list[str]:
-    """Raises ValueError for a block that would appear to have the setup of the new results."""
-    for group in groups:
-        if not any(OWN_SOURCE in read_block(text, KEEPABLE[group][0]) for text in texts.values()):
-            raise ValueError(
-                f"cannot keep the figures of '{group}', which do not name their build and machine. "
-                f"End their block with a sentence that starts with '{OWN_SOURCE}', or measure them again."
-            )
-    return [block for group in groups for block in KEEPABLE[group]]
+def update_block(text: str, block: str, new_tables: list[list[str]], label: str) -> str:
+    new = [Section([*table, "", label]) for table in new_tables if table]
+    for section in new:
+        headlines.find_build(section)  # Refuses a build that does not know its commit.
+    merged = merge_sections(split_sections(read_block(text, block)), new, keeps_all_runs=block == "sustained")
+    return replace_block(text, block, tables.join_paragraphs(*(section.lines for section in merged)))
 
 
-def publish(results: Results, root: pathlib.Path, kept_groups: Sequence[str] = ()) -> None:
-    """Rewrites every block below `root`, so that only `kept_groups` retain figures of other results.
+def publish(results: Results, root: pathlib.Path) -> None:
+    """Replaces the rows below `root` that `results` has measured. The other rows stay, with their own labels.
 
     An error changes no file.
     """
@@ -118,23 +123,16 @@ def publish(results: Results, root: pathlib.Path, kept_groups: Sequence[str] = (
     results = dataclasses.replace(results, samples=[s for s in results.samples if s.group not in incomplete])
     if not results.samples:
         raise ValueError("no group has results for all of its servers, so there is nothing to publish")
-    texts = {name: (root / name).read_text() for name in BLOCKS}
-    kept = list_kept_blocks(texts, kept_groups)
-
-    def update(name: str, block: str, lines: list[str]) -> None:
+    texts = {name: (root / name).read_text() for name in (*BLOCKS, README)}
+    label = tables.format_label(results)
+    for name in texts:  # The README comes last, because it quotes the page.
         try:
-            texts[name] = replace_block(texts[name], block, lines)
+            for block, list_tables in BLOCKS.get(name, {}).items():
+                texts[name] = update_block(texts[name], block, list_tables(results), label)
+            if name == README:
+                texts[name] = replace_block(texts[name], "benchmark", format_readme(texts[PAGE]))
         except ValueError as error:
             raise ValueError(f"cannot update {name}: {error}") from error
-
-    for name, blocks in BLOCKS.items():
-        for block, format_block in blocks.items():
-            if block not in kept:
-                update(name, block, format_block(results))
-    update("README.md", "tasks", quote_tasks(texts[PAGE]))
-    if drawing := chart.draw_chart(results):
-        texts[CHART] = drawing
-    else:
-        (root / CHART).unlink(missing_ok=True)
+    texts[CHART] = chart.draw_chart(list_comparisons(texts[PAGE]))
     for name, text in texts.items():
         (root / name).write_text(text)

@@ -32,7 +32,7 @@ class Sample:
 class Setup:
     """The conditions that all samples of a file share."""
 
-    keyway: str
+    keyway: str  # The release and the commit.
     build: str
     etcd: str
     machine: str

@@ -9,6 +9,7 @@ from api_server import ROUND_TRIPS_MS
 from gray_failures import FAULTS
 from quiet_cluster import LOADS
 from results import Results, Sample
+from sections import LABEL_START
 from sustained import UNANSWERED_MS
 
 ENGINES = {"keyway": "LMDB", "rocksdb": "RocksDB"}
@@ -51,42 +52,31 @@ HARMS = {
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """One figure of Keyway and etcd. The title can name the group's parameters.
-
-    The README prints `condition` below its table.
-    """
+    """One figure of Keyway and etcd. The title can name the group's parameters."""
 
     group: str
     figure: str
     title: str
-    is_in_readme: bool = False
-    condition: str = ""
 
 
-FAILOVER_CONDITION = "This failover needs closed connections. A frozen or lost leader takes at least 250 ms."
-WORKLOAD_ROWS = [
-    Row("kubernetes", "cores", "{nodes:,} Kubernetes nodes, three members, TLS: cores per member", True),
-    Row("kubernetes", "write_p99_ms", "The same: write p99, ms", True),
-    Row("kubernetes", "heap_mib", "The same: peak heap, MiB", True),
-]
 REQUEST_ROWS = [
-    Row("put", "alone_mean_ms", "Put, one at a time: mean latency, ms", True),
-    Row("put", "per_second", "Put, 1,000 in flight: requests/s", True),
+    Row("put", "alone_mean_ms", "Put, one at a time: mean latency, ms"),
+    Row("put", "per_second", "Put, 1,000 in flight: requests/s"),
     Row("put", "p99_ms", "Put, 1,000 in flight: p99, ms"),
-    Row("range", "per_second", "Range over {keys:,} keys just written: requests/s", True),
+    Row("range", "per_second", "Range over {keys:,} keys just written: requests/s"),
     Row("cold", "per_second", "Range over {keys:,} keys after a restart: requests/s"),
     Row("cold", "evicted_per_second", "The same with an empty page cache: requests/s"),
     Row("cold", "evicted_restart_s", "That restart, until the first read: s"),
-    Row("watch", "events_per_second", "Watch, {watchers:,} watchers: events/s", True),
+    Row("watch", "events_per_second", "Watch, {watchers:,} watchers: events/s"),
     Row("watch", "lag_p99_ms", "Watch, {watchers:,} watchers, 100 puts/s: lag p99, ms"),
-    Row("failover", "pause_ms", "Failover after `kill -9`: write pause, ms", True, FAILOVER_CONDITION),
+    Row("failover", "pause_ms", "Failover after `kill -9`: write pause, ms"),
 ]
 
 
-def list_latency_rows(group: str, condition: str, is_in_readme: bool = False) -> list[Row]:
+def list_latency_rows(group: str, condition: str) -> list[Row]:
     return [
-        Row(group, "put_ms", f"Three members, {condition}: mean put, ms", is_in_readme),
-        Row(group, "read_ms", "The same: mean read, ms", is_in_readme),
+        Row(group, "put_ms", f"Three members, {condition}: mean put, ms"),
+        Row(group, "read_ms", "The same: mean read, ms"),
         Row(group, "mixed_read_ms", "The same: mean read beside puts, ms"),
     ]
 
@@ -105,14 +95,13 @@ CLUSTER_ROWS = [
     *list_latency_rows("rtt-0", "no delay"),
     *list_latency_rows("rtt-3", "{round_trip_ms} ms round trip"),
     Row("rtt-3", "round_trip_ms", MEASURED_ROUND_TRIP),
-    *list_latency_rows("rtt-30", "{round_trip_ms} ms round trip", is_in_readme=True),
+    *list_latency_rows("rtt-30", "{round_trip_ms} ms round trip"),
     Row("rtt-30", "round_trip_ms", MEASURED_ROUND_TRIP),
     *list_latency_rows("slow-follower", "a follower's disk is slow"),
     *(row for round_trip_ms in ROUND_TRIPS_MS for row in list_api_server_rows(round_trip_ms)),
     Row("write-cost", "cpu_us", "Three members, {rate} puts/s: CPU time per write, µs"),
     Row("write-cost", "thread_runs", "The same: thread runs per write"),
 ]
-HEADLINE_ROWS = [row for row in WORKLOAD_ROWS + CLUSTER_ROWS + REQUEST_ROWS if row.is_in_readme]
 
 
 def format_number(value: float) -> str:
@@ -174,15 +163,12 @@ def join_paragraphs(*paragraphs: list[str]) -> list[str]:
     return [line for paragraph in paragraphs if paragraph for line in ("", *paragraph)][1:]
 
 
-def format_setup(results: Results) -> list[str]:
-    if not results.samples:
-        return []
+def format_label(results: Results) -> str:
     setup, (median_us, p99_us) = results.setup, results.fsync_us
-    return [
-        f"- Servers: Keyway {setup.keyway} and etcd {setup.etcd}",
-        f"- Build of Keyway's request path: {setup.build}",
-        f"- Machine: {setup.machine}; an fsync takes {median_us:,.0f} µs (p99 {p99_us:,.0f} µs)",
-    ]
+    return (
+        f"{LABEL_START}{setup.keyway} and etcd {setup.etcd}, on {setup.machine}. "
+        f"An fsync took {median_us:,.0f} µs (p99 {p99_us:,.0f} µs). The request path had {setup.build}."
+    )
 
 
 def describe_workload(parameters: dict[str, int]) -> str:
@@ -216,12 +202,12 @@ def format_workload(
     )
 
 
-def format_rows(results: Results, rows: Iterable[Row], has_spread: bool) -> list[str]:
+def format_rows(results: Results, rows: Iterable[Row]) -> list[str]:
     lines = []
     for row in rows:
         if samples := results.select(row.group):
             keyway, etcd = (results.select(row.group, server) for server in ("keyway", "etcd"))
-            cells = [format_median(side, row.figure, has_spread) for side in (keyway, etcd)]
+            cells = [format_median(side, row.figure, has_spread=True) for side in (keyway, etcd)]
             cells += [format_ratio(keyway, etcd, row.figure), format_count((keyway, etcd))]
             lines.append([row.title.format(**samples[0].parameters), *cells])
     return format_table(["Measurement", "Keyway", "etcd", "Ratio", "Samples"], lines)
@@ -258,16 +244,16 @@ def format_against_etcd(results: Results, group: str) -> list[str]:
     return format_workload(results, group, names, RESOURCES, ("Keyway / etcd", "keyway", "etcd"))
 
 
-def format_main(results: Results) -> list[str]:
-    return join_paragraphs(
-        format_against_etcd(results, "kubernetes"),
-        format_rows(results, REQUEST_ROWS, has_spread=True),
-        format_faults(results),
-    )
+def format_kubernetes(results: Results) -> list[str]:
+    return format_against_etcd(results, "kubernetes")
+
+
+def format_requests(results: Results) -> list[str]:
+    return format_rows(results, REQUEST_ROWS)
 
 
 def format_cluster(results: Results) -> list[str]:
-    return format_rows(results, CLUSTER_ROWS, has_spread=True)
+    return format_rows(results, CLUSTER_ROWS)
 
 
 def format_quiet(results: Results) -> list[str]:
@@ -304,17 +290,6 @@ def format_compression(results: Results) -> list[str]:
     return format_workload(results, "compression", names, figures, ("zstd / none", "zstd", "keyway"))
 
 
-def describe_largest_size(results: Results) -> list[str]:
-    held = [sample for sample in results.select("sustained") if not sample.failure]
-    if not held:
-        return []
-    best = max(held, key=lambda sample: sample.parameters["nodes"])
-    return [
-        f"One member with {ENGINES[best.server]} sustained {best.parameters['nodes']:,} Kubernetes nodes for "
-        f"{format_number(best.parameters['seconds'] / 60)} minutes, with TLS, a scrub and backups."
-    ]
-
-
 def format_sustained(results: Results) -> list[str]:
     """Lists every run. The figures of a failed run cover the time until it ended."""
     figures = ("write_p99_ms", "worst_window_p99_ms", "list_max_s", "cores", "heap_mib", "disk_mib")
@@ -336,7 +311,7 @@ def format_sustained(results: Results) -> list[str]:
         for sample in sorted(results.select("sustained"), key=lambda sample: sample.parameters["nodes"])
     ]
     header = ["Engine", "Result", "Nodes", "Quota, GiB", "Seconds", *(COLUMNS[figure] for figure in figures)]
-    return join_paragraphs(describe_largest_size(results), format_table(header, rows, text_columns=2))
+    return format_table(header, rows, text_columns=2)
 
 
 def format_sizes(results: Results) -> list[str]:
@@ -353,13 +328,5 @@ def format_sizes(results: Results) -> list[str]:
         conditions += ["backups"] if first.group == "sustained" else []
         cells = [f"{parameters['nodes']:,}", str(parameters["members"]), ENGINES[first.server]]
         rows.append([*cells, ", ".join(conditions), *(format_median(samples, figure) for figure in figures)])
-    if not rows:
-        return []
     header = ["Nodes", "Members", "Engine", "Run", *(COLUMNS[figure] for figure in figures)]
-    return join_paragraphs(format_table(header, rows, text_columns=4), format_setup(results))
-
-
-def format_headlines(results: Results) -> list[str]:
-    table = format_rows(results, HEADLINE_ROWS, has_spread=False)
-    conditions = [row.condition for row in HEADLINE_ROWS if row.condition and results.select(row.group)]
-    return join_paragraphs(table, conditions, format_setup(results)) if table else []
+    return format_table(header, rows, text_columns=4)

@@ -110,12 +110,12 @@ def format_comparison(samples: Sequence[Sample], server: str) -> list[str]:
     )
 
 
-def format_operator(results: Results) -> list[str]:
+def list_operator_tables(results: Results) -> list[list[str]]:
     tables = []
     for samples in split_by_conditions(results.select("operator")):
         subjects = [server for server in ENGINES if any(sample.server == server for sample in samples)]
         tables += [format_comparison(samples, server) for server in subjects or ["keyway"]]
-    return join_paragraphs(*tables)
+    return tables
 
 
 def format_large_run(samples: Sequence[Sample]) -> list[str]:
@@ -133,8 +133,8 @@ def format_large_run(samples: Sequence[Sample]) -> list[str]:
     )
 
 
-def format_large(results: Results) -> list[str]:
-    return join_paragraphs(*map(format_large_run, split_by_conditions(results.select("large"))))
+def list_large_tables(results: Results) -> list[list[str]]:
+    return [format_large_run(samples) for samples in split_by_conditions(results.select("large"))]
 
 
 def format_progress(sample: Sample) -> str:

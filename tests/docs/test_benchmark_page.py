@@ -2,20 +2,21 @@
 """The results and the tables that `make bench` generates, from invented samples."""
 
 import dataclasses
-import pathlib
 import re
 import shutil
 import sys
-from collections.abc import Callable
 from xml.etree import ElementTree
 
 import pytest
 
 from harness import paths
+from harness.build_label import BUILD_PATTERN, parse_build_label
 
 sys.path.insert(0, str(paths.ROOT / "tests/bench"))
 
 import benchmark  # noqa: E402
+import chart  # noqa: E402
+import headlines  # noqa: E402
 import publish  # noqa: E402
 import tables  # noqa: E402
 import task_tables  # noqa: E402
@@ -23,8 +24,11 @@ from gray_failures import FAULTS  # noqa: E402
 from groups import GROUPS  # noqa: E402
 from kubernetes_workload import OverloadError  # noqa: E402
 from results import Results, Sample, Setup, TaskResult  # noqa: E402
+from sections import split_sections  # noqa: E402
 
-SETUP = Setup("1.2.3", "a sample build", "4.5.6", "a sample machine")
+SETUP = Setup("Keyway 1.2.3 (commit aaaaaaaaaaaa)", "a sample build", "4.5.6", "a sample machine")
+LATER_SETUP = dataclasses.replace(SETUP, keyway="Keyway 1.2.4 (commit bbbbbbbbbbbb)", machine="another machine")
+PAGES = [publish.README, *publish.BLOCKS]
 FIGURES = [
     *tables.COLUMNS,
     *task_tables.COLUMNS,
@@ -52,125 +56,187 @@ def make_all_samples():
 
 
 def read_pages(root):
-    return [(root / name).read_text() for name in publish.BLOCKS]
+    return [(root / name).read_text() for name in PAGES]
+
+
+def list_sections(root, block):
+    return split_sections(publish.read_block((root / publish.PAGE).read_text(), block))
+
+
+def list_verdicts(root):
+    drawing = ElementTree.parse(root / publish.CHART)
+    return [(one.get("class"), one.text) for one in drawing.iter() if one.get("class", "").startswith("verdict ")]
 
 
 @pytest.fixture
 def publish_samples(tmp_path):
-    """Publishes into a copy, and returns the README, the sizing page and the benchmarks page without padding."""
-    for name in publish.BLOCKS:
+    """Publishes into a copy with empty blocks. Returns the README, the sizing page and the benchmarks page without padding."""
+    for name in PAGES:
+        text = (paths.ROOT / name).read_text()
+        for block in publish.BLOCKS.get(name, ["benchmark"]):
+            text = publish.replace_block(text, block, [])
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(paths.ROOT / name, tmp_path / name)
+        (tmp_path / name).write_text(text)
 
-    def run(samples, setup=SETUP, kept_groups=()):
-        publish.publish(Results(setup, [100, 200], samples), tmp_path, kept_groups)
+    def run(samples, setup=SETUP):
+        publish.publish(Results(setup, [100, 200], samples), tmp_path)
         return [re.sub(" +", " ", text) for text in read_pages(tmp_path)]
 
     return run
 
 
-def test_every_block_is_filled_and_names_the_setup(publish_samples):
+def test_every_block_is_filled_and_names_the_setup(publish_samples, tmp_path):
     readme, sizing, page = publish_samples(make_all_samples())
 
-    for text in (readme, sizing, page):
-        assert publish.NOT_MEASURED not in text and "| - |" not in text
-        assert text.count("a sample build") == text.count("a sample machine") == 1
-    assert "three members, TLS: cores per member | 777 | 1,550 | 0.50 | 1 |" in readme
+    for name, blocks in publish.BLOCKS.items():
+        for block in blocks:
+            text = publish.read_block((tmp_path / name).read_text(), block)
+            assert {one.label for one in split_sections(text)} == {tables.format_label(Results(SETUP, [100, 200]))}
+    assert "| - |" not in sizing + page and SETUP.keyway in readme
+    assert "| Keyway / etcd | 0.50 |" in page
+    assert "| Three members, 30 ms round trip: mean put, ms | 777 | 1,550 | 0.50 | 1 |" in page
     assert "| 20,000 | 1 | RocksDB | 240 s, no TLS | 1,550 |" in sizing
-    assert "| Three members, 30 ms round trip: mean put, ms | 777 | 1,550 | 0.50 | 1 |" in readme
     assert "| 2,000 | 3 | LMDB | 300 s, TLS | 777 |" in sizing
-    assert "A backup of 1 GB beside 1,000 Kubernetes nodes with TLS took 777 s, and etcd's 1,550 s." in readme
-    assert tables.FAILOVER_CONDITION in readme and "their own builds" not in readme
+    assert publish.FAILOVER_CONDITION in readme and "777" not in readme
 
 
 def test_the_command_also_prints_the_groups_that_have_no_block() -> None:
-    results = Results(SETUP, [100, 200], make_all_samples())
-
-    printed = re.sub(" +", " ", "\n".join(line for one in publish.PRINTED_SECTIONS for line in one(results)))
+    printed = re.sub(" +", " ", "\n".join(publish.format_all(Results(SETUP, [100, 200], make_all_samples()))))
 
     assert "| RocksDB / LMDB | 2.00 |" in printed and "| zstd / none | 2.00 |" in printed
     assert re.search(r"on one member without TLS, for 240 s, with a quota of \d+ GiB:", printed)
     assert "2,000 Kubernetes nodes on three members with TLS, for 300 s:" in printed
 
 
-def test_the_readme_quotes_the_published_tasks_and_conditions() -> None:
+def test_the_readme_and_its_chart_show_every_headline_of_the_published_page() -> None:
     readme, _, page = read_pages(paths.ROOT)
+    rows = publish.list_comparisons(page)
 
-    assert publish.read_block(readme, "tasks").splitlines() == publish.quote_tasks(page)
-    assert "A backup of" in readme and tables.FAILOVER_CONDITION in publish.read_block(readme, "benchmark")
+    assert [row.title for row in rows] == [one.title for one in headlines.HEADLINES]
+    assert publish.read_block(readme, "benchmark").splitlines() == publish.format_readme(page)
+    assert (paths.ROOT / publish.CHART).read_text() == chart.draw_chart(rows)
 
 
-def test_a_group_is_kept_only_if_it_names_its_own_source(
-    publish_samples: Callable[..., list[str]], tmp_path: pathlib.Path
-) -> None:
+def test_the_documented_groups_refresh_the_whole_chart(publish_samples, tmp_path):
+    for name in PAGES:
+        shutil.copy(paths.ROOT / name, tmp_path / name)
+    groups = ("kubernetes", "rtt-30", "put", "range", "watch", "failover")
+    samples = [one for one in make_all_samples() if one.group in groups]
+    for megabytes, traffic, tasks in (
+        (1000, "kubernetes", ("hash", "returning-member")),
+        (8000, "light", ("backup", "new-member")),
+    ):
+        [parameters] = GROUPS["operator"].list_runs(False, None, megabytes, [traffic])
+        for server in ("keyway", "etcd"):
+            samples += [Sample("operator", server, parameters, {"seconds": 5}, task=task) for task in tasks]
+
+    publish_samples(samples)
+
+    rows = publish.list_comparisons((tmp_path / publish.PAGE).read_text())
+    assert [row.build for row in rows] == [SETUP.keyway] * len(headlines.HEADLINES)
+
+
+def test_a_partial_run_replaces_only_its_rows_and_the_others_keep_their_label(publish_samples, tmp_path):
     publish_samples(make_all_samples())
-    puts = [make_sample("put", "keyway", 2), make_sample("put", "etcd", 1)]
-    with pytest.raises(ValueError, match="cannot keep the figures of 'operator'"):
-        publish_samples(puts, kept_groups=["operator"])
-    path, end = tmp_path / publish.PAGE, "<!-- operator results: end -->"
-    path.write_text(path.read_text().replace(end, f"{publish.OWN_SOURCE} another machine.\n{end}"))
-    before = publish.read_block(path.read_text(), "operator")
+    quiet = list_sections(tmp_path, "quiet")
+    later = [make_sample("rtt-30", "keyway", 2), make_sample("rtt-30", "etcd", 1)]
 
-    readme, sizing, page = publish_samples(puts, kept_groups=["operator"])
+    pages = publish_samples(later, LATER_SETUP)
 
-    assert publish.read_block(path.read_text(), "operator") == before
-    assert "took 777 s" in readme and "their own builds" in readme and "sustained 5,000" not in readme
-    assert "777" not in sizing + publish.replace_block(page, "operator", [])
+    new, old = list_sections(tmp_path, "cluster")
+    assert LATER_SETUP.keyway in new.label and "another machine" in new.label and SETUP.keyway in old.label
+    assert [row.cells["Keyway"] for row in new.list_rows()] == ["2"] * 4
+    assert [row.cells["Keyway"] for row in old.list_rows()] == ["777"] * (len(tables.CLUSTER_ROWS) - 4)
+    assert list_sections(tmp_path, "quiet") == quiet
+    assert f"The chart shows {SETUP.keyway} and {LATER_SETUP.keyway}." in pages[0]
+    assert publish_samples(later, LATER_SETUP) == pages
+
+
+def test_a_full_run_leaves_only_the_sustained_runs_of_earlier_builds(publish_samples, tmp_path):
+    publish_samples(make_all_samples())
+
+    _, sizing, page = publish_samples(make_all_samples(), LATER_SETUP)
+
+    assert SETUP.keyway not in sizing + publish.replace_block(page, "sustained", [])
+    assert len(list_sections(tmp_path, "sustained")) == 2
+
+
+def test_a_sustained_run_adds_its_row_with_its_own_label(publish_samples, tmp_path):
+    publish_samples([make_sample("sustained", "keyway", 5)])
+    later = [make_sample("sustained", "keyway", 9, nodes=20_000, failure="slow")]
+
+    publish_samples(later, LATER_SETUP)
+    readme = publish_samples(later, LATER_SETUP)[0]
+
+    new, old = list_sections(tmp_path, "sustained")
+    assert [row.cells["Nodes"] for row in new.list_rows() + old.list_rows()] == ["20,000", "5,000"]
+    assert f"sustained 5,000 Kubernetes nodes on {SETUP.keyway}." in readme
+    assert f"did not sustain 20,000 Kubernetes nodes on {LATER_SETUP.keyway}." in readme
 
 
 @pytest.mark.parametrize(
     ("keyway", "verdicts", "widths"),
     [
-        (25, ["4\u00d7 better", "4\u00d7 worse"], ["55", "220"]),
-        (200, ["2\u00d7 worse", "2\u00d7 better"], ["220", "110"]),
-        (101, ["equal", "equal"], ["220", "218"]),
+        (25, [("verdict better", "4\u00d7 better"), ("verdict worse", "4\u00d7 worse")], ["55", "220"]),
+        (200, [("verdict worse", "2\u00d7 worse"), ("verdict better", "2\u00d7 better")], ["220", "110"]),
+        (101, [("verdict equal", "equal")] * 2, ["220", "218"]),
     ],
 )
 def test_the_chart_prefers_a_low_latency_and_a_high_rate(publish_samples, tmp_path, keyway, verdicts, widths):
-    samples = [make_sample("put", "keyway", keyway), make_sample("put", "etcd", 100)]
-
-    readme = publish_samples(samples, dataclasses.replace(SETUP, machine="<a & b>"))[0]
+    readme = publish_samples([make_sample("put", "keyway", keyway), make_sample("put", "etcd", 100)])[0]
 
     drawing = ElementTree.parse(tmp_path / publish.CHART)
-    assert f"]({publish.CHART})" in readme
-    assert [text.text for text in drawing.findall("*[@class='verdict']")] == ["Keyway is", *verdicts]
+    assert f"]({publish.CHART})" in readme and f"and worse in {int(keyway != 101)}." in readme
+    assert list_verdicts(tmp_path) == verdicts
     assert [drawing.findall(f"*[@class='{name}']")[-1].get("width") for name in ("keyway", "etcd")] == widths
 
 
-def test_results_without_a_ratio_remove_the_chart(publish_samples, tmp_path):
+def test_a_row_without_a_ratio_leaves_the_chart(publish_samples, tmp_path):
     publish_samples(make_all_samples())
+    before = len(list_verdicts(tmp_path))
 
-    readme = publish_samples(
-        [make_sample("put", "keyway", 1), make_sample("put", "etcd", 2, failure="slow")]
-    )[0]
+    publish_samples([make_sample("put", "keyway", 1), make_sample("put", "etcd", 2, failure="slow")])
 
-    assert publish.CHART not in readme and not (tmp_path / publish.CHART).exists()
+    assert len(list_verdicts(tmp_path)) == before - 2
+
+
+def test_a_build_must_know_its_commit(publish_samples):
+    label = parse_build_label("keyway 0.8.0\nABI 1.6\ncommit 0123456789ab\n")
+    assert label == "Keyway 0.8.0 (commit 0123456789ab)" and re.fullmatch(BUILD_PATTERN, label)
+
+    with pytest.raises(ValueError, match="names no commit"):
+        publish_samples(make_all_samples(), dataclasses.replace(SETUP, keyway="Keyway 0.8.0 (commit unknown)"))
 
 
 def test_the_readme_stays_short_with_every_result(publish_samples):
-    readme = publish_samples(make_all_samples())[0]
+    failed = make_sample("sustained", "keyway", 9, nodes=20_000, failure="slow")
 
-    assert len(readme.split()) < 780  # A real machine and build have longer names, and the limit is 800.
+    readme = publish_samples([*make_all_samples(), failed])[0]
+
+    assert len(readme.split()) < 780  # Further builds add their names, and the limit is 800.
 
 
 def test_the_main_result_fits_on_one_screen():
-    lines = tables.format_main(Results(SETUP, [100, 200], make_all_samples()))
+    results = Results(SETUP, [100, 200], make_all_samples())
+
+    lines = tables.join_paragraphs(
+        tables.format_kubernetes(results), tables.format_requests(results), tables.format_faults(results)
+    )
 
     assert len(lines) <= 36 and max(map(len, lines)) <= 132
 
 
-def test_a_row_has_the_median_the_range_and_the_number_of_samples(publish_samples):
+def test_a_row_has_the_median_the_range_and_the_number_of_samples(publish_samples, tmp_path):
     samples = [make_sample("put", "keyway", value) for value in (1000, 9000, 2000)]
     samples += [make_sample("put", "etcd", value) for value in (400, 600)]
 
-    readme, _, page = publish_samples(samples)
+    page = publish_samples(samples)[2]
 
     assert "requests/s | 2,000 (1,000 to 9,000) | 500 (400 to 600) | 4.00 | 3 and 2 |" in page
-    assert "requests/s | 2,000 | 500 | 4.00 | 3 and 2 |" in readme
+    assert list_verdicts(tmp_path)[-1] == ("verdict better", "4\u00d7 better")
 
 
 def test_a_group_without_results_for_all_servers_leaves_no_figure(publish_samples):
-    publish_samples(make_all_samples())
     samples = [
         make_sample("put", "keyway", 2),
         make_sample("put", "etcd", 1),
@@ -180,7 +246,7 @@ def test_a_group_without_results_for_all_servers_leaves_no_figure(publish_sample
     readme, sizing, page = publish_samples(samples)
 
     assert "777" not in readme + sizing + page and "Kubernetes nodes" not in readme
-    assert sizing.count(publish.NOT_MEASURED) == 3 and page.count(publish.NOT_MEASURED) == 4
+    assert SETUP.keyway not in sizing and page.count(SETUP.keyway) == 1
     assert "make run" in readme and "## Method" in page
 
 
@@ -198,7 +264,7 @@ def test_a_failed_run_gives_its_reason_and_no_figure(publish_samples):
     readme, sizing, page = publish_samples(samples)
 
     assert "777" not in readme + sizing + page
-    assert "| 2 | failed | - | 1 |" in readme and "- etcd failed: too slow" in page
+    assert "| etcd | failed |" in page and "- etcd failed: too slow" in page
 
 
 def test_the_largest_size_that_held_is_published_with_every_run(publish_samples):
@@ -211,9 +277,9 @@ def test_the_largest_size_that_held_is_published_with_every_run(publish_samples)
 
     readme, sizing, page = publish_samples([failed, *held])
 
-    assert "with RocksDB sustained 31,000 Kubernetes nodes for 15 minutes" in readme
+    assert "with RocksDB sustained 31,000 Kubernetes nodes" in readme and "not sustain 40,000" in readme
     assert "| LMDB | Did not hold: slow: a/b | 40,000 |" in page and "| 2,000 or more |" in page
-    assert "| 22,000 | 1 | LMDB |" in sizing and "40,000" not in readme + sizing
+    assert "| 22,000 | 1 | LMDB |" in sizing and "40,000" not in sizing
 
 
 def test_a_fault_shows_the_worst_harm_of_any_sample(publish_samples):
@@ -314,7 +380,7 @@ def test_tasks_of_other_sizes_and_traffic_are_kept_and_get_their_own_tables(
         ("", "Restore", "1 | failed | -"),
     ]
     assert "- etcd failed at `restore`: no space" in page
-    assert "A backup of 1 GB beside light traffic took 3 s, and etcd's 10 s." in read_pages(tmp_path)[0]
+    assert list_verdicts(tmp_path) == [("verdict better", "5\u00d7 better")]  # The backup of 8 GB.
 
 
 def test_a_recovery_is_compared_with_the_plain_copy_of_the_same_values(publish_samples):

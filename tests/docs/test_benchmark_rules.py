@@ -184,7 +184,6 @@ def test_the_build_is_described_by_the_kernels_flags(tmp_path, flags, descriptio
     "words",
     [
         "--quick --publish",
-        "--keep large",
         "--rounds 0",
         "--nodes 0",
         "--megabytes 100",

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""No client observes anything worse on Keyway than on etcd: docs/internals/testing.md#the-client-matrix."""
+"""No client observes anything worse on Keyway than on etcd: tests/SUITES.md#the-client-matrix."""
 
 import contextlib
 import functools

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The rows of the fault matrix. docs/internals/testing.md explains how to add one."""
+"""The rows of the fault matrix. tests/SUITES.md explains how to add one."""
 
 from harness.fault_matrix import (
     adoption,
