@@ -56,7 +56,9 @@ def select_request(row: str, title: str = "") -> Headline:
 
 
 def select_task(title: str, conditions: str, row: str) -> Headline:
-    return Headline(title, f"{conditions}. A pair of figures is Keyway /", (row, "Keyway, s"), (row, "etcd, s"))
+    return Headline(
+        title, f"{conditions}. A pair of figures is Keyway /", (row, "Keyway, s"), (row, "etcd, s")
+    )
 
 
 DELAYED_PUT = "Three members, 30 ms round trip: mean put, ms"
@@ -102,7 +104,9 @@ def list_comparisons(sections: Sequence[Section]) -> list[Comparison]:
         for section in sections:
             keyway, etcd = read_median(section, one.keyway), read_median(section, one.etcd)
             if section.title.startswith(one.section_title) and keyway > 0 and etcd > 0:
-                comparisons.append(Comparison(one.title, keyway, etcd, one.is_higher_better, find_build(section)))
+                comparisons.append(
+                    Comparison(one.title, keyway, etcd, one.is_higher_better, find_build(section))
+                )
                 break
     return comparisons
 

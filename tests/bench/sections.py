@@ -50,7 +50,9 @@ class Section:
                 subject = names[0]
             else:
                 names.insert(0, subject)
-            rows.append(TableRow(number, " / ".join(filter(None, names)), dict(zip(header, cells, strict=True))))
+            rows.append(
+                TableRow(number, " / ".join(filter(None, names)), dict(zip(header, cells, strict=True)))
+            )
         return rows
 
     def remove_rows(self, line_numbers: set[int]) -> "Section":
@@ -84,7 +86,9 @@ def merge_sections(old: Sequence[Section], new: Sequence[Section], keeps_all_run
 
     measured = {identify(section, row) for section in new for row in section.list_rows()}
     remainders = [
-        section.remove_rows({row.line_number for row in section.list_rows() if identify(section, row) in measured})
+        section.remove_rows(
+            {row.line_number for row in section.list_rows() if identify(section, row) in measured}
+        )
         for section in old
     ]
     return [*new, *(section for section in remainders if section.list_rows())]

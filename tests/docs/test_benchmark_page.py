@@ -27,7 +27,9 @@ from results import Results, Sample, Setup, TaskResult  # noqa: E402
 from sections import split_sections  # noqa: E402
 
 SETUP = Setup("Keyway 1.2.3 (commit aaaaaaaaaaaa)", "a sample build", "4.5.6", "a sample machine")
-LATER_SETUP = dataclasses.replace(SETUP, keyway="Keyway 1.2.4 (commit bbbbbbbbbbbb)", machine="another machine")
+LATER_SETUP = dataclasses.replace(
+    SETUP, keyway="Keyway 1.2.4 (commit bbbbbbbbbbbb)", machine="another machine"
+)
 PAGES = [publish.README, *publish.BLOCKS]
 FIGURES = [
     *tables.COLUMNS,
@@ -65,7 +67,9 @@ def list_sections(root, block):
 
 def list_verdicts(root):
     drawing = ElementTree.parse(root / publish.CHART)
-    return [(one.get("class"), one.text) for one in drawing.iter() if one.get("class", "").startswith("verdict ")]
+    return [
+        (one.get("class"), one.text) for one in drawing.iter() if one.get("class", "").startswith("verdict ")
+    ]
 
 
 @pytest.fixture
@@ -91,7 +95,9 @@ def test_every_block_is_filled_and_names_the_setup(publish_samples, tmp_path):
     for name, blocks in publish.BLOCKS.items():
         for block in blocks:
             text = publish.read_block((tmp_path / name).read_text(), block)
-            assert {one.label for one in split_sections(text)} == {tables.format_label(Results(SETUP, [100, 200]))}
+            assert {one.label for one in split_sections(text)} == {
+                tables.format_label(Results(SETUP, [100, 200]))
+            }
     assert "| - |" not in sizing + page and SETUP.keyway in readme
     assert "| Keyway / etcd | 0.50 |" in page
     assert "| Three members, 30 ms round trip: mean put, ms | 777 | 1,550 | 0.50 | 1 |" in page
@@ -205,7 +211,9 @@ def test_a_build_must_know_its_commit(publish_samples):
     assert label == "Keyway 0.8.0 (commit 0123456789ab)" and re.fullmatch(BUILD_PATTERN, label)
 
     with pytest.raises(ValueError, match="names no commit"):
-        publish_samples(make_all_samples(), dataclasses.replace(SETUP, keyway="Keyway 0.8.0 (commit unknown)"))
+        publish_samples(
+            make_all_samples(), dataclasses.replace(SETUP, keyway="Keyway 0.8.0 (commit unknown)")
+        )
 
 
 def test_the_readme_stays_short_with_every_result(publish_samples):

@@ -9,7 +9,8 @@ from harness.build_label import BUILD_PATTERN
 PAGES = [paths.ROOT / "README.md", *sorted((paths.ROOT / "docs").rglob("*.md"))]
 # A block of results, or the rest of a page. The generated references have no measurements.
 RESULTS = re.compile(
-    r"<!-- \w+ results: begin -->(.*?)<!-- \w+ results: end -->|<!-- `make client-matrix` generates(.*)", re.DOTALL
+    r"<!-- \w+ results: begin -->(.*?)<!-- \w+ results: end -->|<!-- `make client-matrix` generates(.*)",
+    re.DOTALL,
 )
 COMMIT_CELL = r"\| [0-9a-f]{8,}(-dirty)? \|$"
 
@@ -17,7 +18,9 @@ COMMIT_CELL = r"\| [0-9a-f]{8,}(-dirty)? \|$"
 def names_its_build(block: str) -> bool:
     """The block has a label, or each of its rows ends with a commit."""
     rows = [line for line in block.splitlines() if line.startswith("|")][2:]
-    return bool(re.search(BUILD_PATTERN, block) or (rows and all(re.search(COMMIT_CELL, row) for row in rows)))
+    return bool(
+        re.search(BUILD_PATTERN, block) or (rows and all(re.search(COMMIT_CELL, row) for row in rows))
+    )
 
 
 def test_a_release_alone_is_no_label() -> None:
@@ -30,7 +33,9 @@ def test_a_release_alone_is_no_label() -> None:
 def test_every_generated_block_of_results_names_its_build() -> None:
     blocks = [(page.name, "".join(match)) for page in PAGES for match in RESULTS.findall(page.read_text())]
 
-    assert {"README.md", "benchmarks.md", "sizing.md", "client-matrix.md", "upstream-tests.md"} <= dict(blocks).keys()
+    assert {"README.md", "benchmarks.md", "sizing.md", "client-matrix.md", "upstream-tests.md"} <= dict(
+        blocks
+    ).keys()
     assert [(name, block[:80]) for name, block in blocks if not names_its_build(block)] == []
 
 
