@@ -17,8 +17,9 @@ RELEASE_BEFORE_SITES = "197847b6"  # The last commit with cluster version 4.
 RELEASE_0_4 = "9f5abc10"
 RELEASE_0_5 = "28071d33"
 RELEASE_0_6 = "59b1e70e"
-UPGRADED_IN_CI = RELEASE_0_6
-LATEST_RELEASE = "bc06a486"  # Release 0.7. CI lints what has changed since.
+RELEASE_0_7 = "bc06a486"
+UPGRADED_IN_CI = RELEASE_0_7
+LATEST_RELEASE = RELEASE_0_7  # CI lints what has changed since.
 CLUSTER_VERSIONS = {
     RELEASE_0_1: 1,
     RELEASE_0_2: 2,
@@ -27,6 +28,7 @@ CLUSTER_VERSIONS = {
     RELEASE_0_4: 5,
     RELEASE_0_5: 6,
     RELEASE_0_6: 7,
+    RELEASE_0_7: 7,
 }
 TARGETS = ["node", "auth-password", "auth-mtls", "keyway-etcd"]
 # CI builds only the server and the plugins that a test node loads. The tests use today's keywayctl.
@@ -54,7 +56,7 @@ def list_tested_releases() -> list[str]:
         for release in (RELEASE_0_2, RELEASE_BEFORE_SITES)
         if os.environ.get(f"KEYWAY_RELEASE_{release.upper()}") or os.environ.get("KEYWAY_ALL_RELEASES")
     ]
-    return [RELEASE_0_6, RELEASE_0_5, RELEASE_0_4, RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
+    return [RELEASE_0_7, RELEASE_0_6, RELEASE_0_5, RELEASE_0_4, RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
 
 
 def build_release(commit: str = RELEASE_0_1, *more_targets: str) -> pathlib.Path:
@@ -72,16 +74,19 @@ def build_release(commit: str = RELEASE_0_1, *more_targets: str) -> pathlib.Path
             peers.require_unprepared_run(f"release {commit}")
             shutil.rmtree(folder, ignore_errors=True)
             _extract(commit, folder / "source")
-            targets = SERVER_TARGETS if commit in (RELEASE_0_4, RELEASE_0_5, RELEASE_0_6) else TARGETS
-            if commit in (RELEASE_0_5, RELEASE_0_6):
-                targets = [*targets, "flight-recorder"]
             # From release 0.5 on, only paths inside the source folder stay out of ccache's keys.
             (folder / "build").symlink_to("source/build")
-            _compile(folder / "source", (folder / "build").resolve(), targets)
+            _compile(folder / "source", (folder / "build").resolve(), _list_targets(commit))
             (folder / "done").touch()
         if more_targets:
             _compile(folder / "source", (folder / "build").resolve(), list(more_targets))
     return folder / "build"
+
+
+def _list_targets(commit: str) -> list[str]:
+    if CLUSTER_VERSIONS[commit] < CLUSTER_VERSIONS[RELEASE_0_4]:
+        return TARGETS
+    return SERVER_TARGETS if commit == RELEASE_0_4 else [*SERVER_TARGETS, "flight-recorder"]
 
 
 def _extract(commit: str, source: pathlib.Path) -> None:
