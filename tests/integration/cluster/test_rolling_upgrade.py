@@ -34,9 +34,7 @@ VERSION_5_COMMANDS = (
 )
 ALLOW_LARGE_REQUESTS = ("settings", "set", "limits.request_bytes_max", "10MiB")
 LARGE_VALUE = b"v" * (5 << 20)  # Releases before cluster version 6 cannot replicate it.
-# An upgrade from the other releases has nothing to finalize.
-OLDER_VERSION_RELEASES = [one for one in list_tested_releases() if CLUSTER_VERSIONS[one] < NEWEST_VERSION]
-SAME_VERSION_RELEASES = [one for one in list_tested_releases() if one not in OLDER_VERSION_RELEASES]
+CLOSE_PREFIX = ("prefix", "close", "/moved/")
 
 
 @pytest.fixture(params=list_tested_releases())
@@ -122,6 +120,12 @@ def check_large_requests_are_refused(node, old_version):
     assert refused in refusal(node.client.put, b"large", LARGE_VALUE)
 
 
+def check_closing_is_refused(node, old_version):
+    refused = f"closed-prefixes needs cluster version 8, but the cluster is at version {old_version}"
+    assert refused in run_ctl(node.endpoint, *CLOSE_PREFIX, code=1)
+    node.client.put(b"/moved/key", b"still open")
+
+
 @contextlib.contextmanager
 def check_writes_and_events(cluster):
     """Runs a writer and a watch on each member. In the end, no acknowledged write and no event may be missing."""
@@ -142,41 +146,6 @@ def check_writes_and_events(cluster):
             watcher.stop()
 
 
-@pytest.mark.parametrize("release", SAME_VERSION_RELEASES)
-def test_an_upgrade_within_a_cluster_version_can_always_be_rolled_back(make_old_cluster, old):
-    cluster = make_old_cluster(3, snapshot_entries=10, check_options=['digest_interval = "1s"'])
-    a, b, c = cluster
-    with check_writes_and_events(cluster) as writer:
-        for node in cluster:
-            writer.wait_for_progress()
-            restart(node, paths.KEYWAYD)
-            cluster.move_leader(node)
-            wait_for_state(cluster, f"Cluster version {NEWEST_VERSION}. No upgrade is pending.")
-        for command in (SET_QUOTA, *VERSION_5_COMMANDS, ALLOW_LARGE_REQUESTS):
-            run_ctl(c.endpoint, *command)
-        wait_until("a large write", lambda: a.client.put(b"large", LARGE_VALUE))
-
-        # The old release opens what the new one wrote, and installs a snapshot that a new leader sends.
-        assert b.stop() == 0
-        outrun(a, c)
-        log_size = len(b.log())
-        restart(b, old)
-        assert "applied snapshot" in b.log()[log_size:]
-
-        # It can lead the upgraded members, which then go back too.
-        cluster.move_leader(b)
-        for node in (a, c):
-            writer.wait_for_progress()
-            restart(node, old)
-        writer.wait_for_progress()
-    cluster.hashes_agree()
-    for node in cluster:
-        wait_for_quota(node)
-        assert node.client.get(b"large").kvs[0].value == LARGE_VALUE
-        assert "state_digests_differ" not in node.log()
-
-
-@pytest.mark.parametrize("release", OLDER_VERSION_RELEASES)
 def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cluster, old, old_version):
     cluster = make_old_cluster(3, snapshot_entries=10, check_options=['digest_interval = "1s"'])
     a, b, c = cluster
@@ -193,6 +162,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         error = run_ctl(cluster.endpoints, "cluster", "finalize", code=1)
         assert f"member c supports only cluster version {old_version}" in error
         check_large_requests_are_refused(a, old_version)
+        check_closing_is_refused(a, old_version)
         writer.wait_for_progress()
         restart(c, paths.KEYWAYD)
         wait_for_state(cluster, "The leader finalizes it in 2")
@@ -204,6 +174,11 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
             else:  # The member that is rolled back must read these rules.
                 run_ctl(c.endpoint, *command)
         check_large_requests_are_refused(a, old_version)
+        check_closing_is_refused(c, old_version)
+        if old_version >= 6:  # The member that is rolled back must read these settings and this value.
+            for command in (SET_QUOTA, ALLOW_LARGE_REQUESTS):
+                run_ctl(c.endpoint, *command)
+            wait_until("a large write", lambda: a.client.put(b"large before", LARGE_VALUE))
 
         # The old release opens what the new one wrote, and installs a snapshot that a new leader sends.
         writer.wait_for_progress()
@@ -227,7 +202,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
             run_ctl(follower.endpoint, "cluster", "finalize")
             == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n"
         )
-        for command in (SET_QUOTA, *VERSION_5_COMMANDS, ALLOW_LARGE_REQUESTS):
+        for command in (SET_QUOTA, *VERSION_5_COMMANDS, ALLOW_LARGE_REQUESTS, CLOSE_PREFIX):
             run_ctl(follower.endpoint, *command)
         a.client.revision()  # After a linearizable read, this member has applied the new cluster version.
         a.client.put(b"large", LARGE_VALUE)
@@ -241,15 +216,17 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
     assert c.stop() == 0
     c.program = old
     assert c.launch().wait_exit() == 1
-    # Releases 0.4 and 0.5 know the store's format, so they refuse the cluster version instead.
-    too_new = f"the store has cluster version {NEWEST_VERSION}"
-    errors = {1: "of another version", 5: too_new, 6: too_new}
-    assert errors.get(old_version, "Use the newer version") in c.log().splitlines()[-1]
+    if old_version >= 5:  # These releases know the store's format, so they refuse the cluster version.
+        error = f"the store has cluster version {NEWEST_VERSION}"
+    else:
+        error = "of another version" if old_version == 1 else "Use the newer version"
+    assert error in c.log().splitlines()[-1]
     restart(c, paths.KEYWAYD)
     cluster.hashes_agree()
     for node in cluster:
         wait_for_quota(node)
         assert node.client.get(b"large").kvs[0].value == LARGE_VALUE
+        assert "prefix is closed" in refusal(node.client.put, b"/moved/key", b"too late")
 
 
 @pytest.mark.parametrize("sender_is_old", [True, False])
@@ -272,7 +249,6 @@ def test_a_snapshot_of_many_chunks_passes_between_releases(make_old_cluster, sen
     cluster.hashes_agree()
 
 
-@pytest.mark.parametrize("release", OLDER_VERSION_RELEASES)
 def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make_old_cluster, old_version):
     cluster = make_old_cluster(1)
     node = cluster.one
