@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from harness import paths
-from upstream.programs import build_go, find_server, run_go, run_isolated
+from upstream.programs import build_go, find_module, find_server, run_isolated
 from upstream.suite import Outcome, Server, Suite, parse_go_output
 
 MODULE = "go.etcd.io/etcd/tests/v3"
@@ -32,9 +32,8 @@ def build_etcd_program(name: str) -> Path:
     return build_go(name, SOURCES, ["build", LINK_FLAGS], package)
 
 
-@functools.cache
 def find_fixtures() -> Path:
-    return Path(run_go(SOURCES, "list", "-m", "-f", "{{.Dir}}", MODULE).strip()) / "fixtures"
+    return find_module(SOURCES, MODULE) / "fixtures"
 
 
 def install_programs(server: Server, folder: Path, marker: Path) -> None:

@@ -58,11 +58,6 @@ def judge_test(test: str, output: str, started_own_server: bool) -> dict[str, Ou
     return outcomes
 
 
-@functools.cache
-def find_module(module: str) -> Path:
-    return Path(programs.run_go(SOURCES, "list", "-m", "-f", "{{.Dir}}", module).strip())
-
-
 class ApiServerSuite(Suite):
     """Packages below a module's test/integration. A test's name starts with its folder, as in `apply.TestX`."""
 
@@ -92,7 +87,9 @@ class ApiServerSuite(Suite):
 
     def _list_package(self, package: str) -> list[str]:
         """Reads the names from the sources, because Kubernetes' programs need a server even for `-test.list`."""
-        files = sorted((find_module(self.module) / self._packages[package]).glob("*_test.go"))
+        files = sorted(
+            (programs.find_module(SOURCES, self.module) / self._packages[package]).glob("*_test.go")
+        )
         pattern = re.compile(r"^func (Test\w+)\(\w+ \*testing\.T\)", re.M)
         return [test for file in files for test in pattern.findall(file.read_text())]
 
@@ -100,12 +97,12 @@ class ApiServerSuite(Suite):
         """Links the files that the tests read by relative paths, so that no test runs inside Go's module cache."""
         folder = root / self._packages[package]
         folder.mkdir(parents=True)
-        for entry in (find_module(self.module) / self._packages[package]).iterdir():
+        for entry in (programs.find_module(SOURCES, self.module) / self._packages[package]).iterdir():
             (folder / entry.name).symlink_to(entry)
         # TestEtcdStoragePath reads the fixtures of k8s.io/api from their place in Kubernetes' repository.
         staging = root / "staging" / "src" / "k8s.io"
         staging.mkdir(parents=True)
-        (staging / "api").symlink_to(find_module("k8s.io/api"))
+        (staging / "api").symlink_to(programs.find_module(SOURCES, "k8s.io/api"))
         return folder
 
     def _run_test(self, server: Path, logs: Path, test: str) -> dict[str, Outcome]:

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Builds the upstream test programs, and runs them in namespaces of their own."""
 
+import functools
 import hashlib
+import json
 import os
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -28,6 +30,12 @@ def run_go(sources: Path, *arguments: str) -> str:
     environment = {**os.environ, "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"}
     environment["GOFLAGS"] = "-buildvcs=false -mod=readonly"
     return subprocess.check_output([peers.go(), *arguments], cwd=sources, env=environment, text=True)
+
+
+@functools.cache
+def find_module(sources: Path, module: str) -> Path:
+    """Returns the folder of a module that `sources` requires, and downloads it if necessary."""
+    return Path(json.loads(run_go(sources, "mod", "download", "-json", module))["Dir"])
 
 
 def build_go(name: str, sources: Path, command: Sequence[str], package: str) -> Path:
