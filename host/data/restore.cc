@@ -52,7 +52,8 @@ std::string CheckMayReplace(const std::vector<PluginDirectory>& directories, Unu
   const bool is_store = contents == Contents::kStore;
   return std::ranges::find(directories, is_store ? "storage" : "log", &PluginDirectory::kind)->path +
          (is_store ? " is not empty" : " already holds data") +
-         ". Restore into an empty or new directory, or set the data aside with `keywayctl snapshot restore --replace`";
+         ". Restore into an empty or new directory. Without --prefix, you can also set the data aside with "
+         "`keywayctl snapshot restore --replace`";
 }
 
 // Writes and closes the new store and log. Returns an error text.

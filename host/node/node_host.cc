@@ -75,6 +75,9 @@ std::string_view FindRefusingPrefix(const KernelView& kernel, const kw_request& 
       const int64_t lease = reinterpret_cast<const kw_lease_request&>(request).id;
       return closed.FindHoldingLease(kernel.keys().index(), lease, &cursor, kLeaseLookupsMax).value_or("");
     }
+    case KW_REQ_LEASE_KEEP_ALIVE:
+      return closed.FindEnclosingLease(kernel.keys().index(),
+                                       reinterpret_cast<const kw_lease_request&>(request).id);
     default:
       return {};
   }
@@ -248,7 +251,9 @@ void NodeHost::OnRequestEnded(const kw_request& request, Outcome outcome, const 
   // The memory guard refuses requests in the same way as a rate limit, and has a finding of its own.
   if (outcome.detail != KW_DETAIL_NOT_ADMITTED || !deps_.memory->is_short())
     deps_.vitals->RecordRequest(request, outcome.code, outcome.detail, now_ns, took_ns);
-  if (outcome.detail == KW_DETAIL_PREFIX_CLOSED && !kernel_.is_partial())
+  // A closed prefix refuses a renewal by reporting the lease as expired.
+  const bool is_renewal = request.kind == KW_REQ_LEASE_KEEP_ALIVE && outcome.ok();
+  if ((outcome.detail == KW_DETAIL_PREFIX_CLOSED || is_renewal) && !kernel_.is_partial())
     deps_.vitals->RecordClosedPrefixUse(FindRefusingPrefix(kernel_, request), request.caller, now_ns);
   if (outcome.ok() && maybe_reply != nullptr) clients_.OnRequestSucceeded(request, *maybe_reply);
   // The client's next request must find the gate up to date. Other members follow with their next tick.

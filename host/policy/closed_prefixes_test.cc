@@ -212,6 +212,35 @@ TEST_F(ClosedPrefixTest, RefusesToRevokeALeaseWithAClosedKeyButLetsItExpire) {
   EXPECT_EQ(key_count(), 2U);
 }
 
+TEST_F(ClosedPrefixTest, RenewsALeaseUnlessAllItsKeysAreClosed) {
+  const auto renew = [this](int64_t id) {
+    Asked<kw_lease_request> renewal(KW_REQ_LEASE_KEEP_ALIVE);
+    renewal.request.id = id;
+    EXPECT_TRUE(Submit(&renewal).ok());
+    return renewal.reply->lease->ttl_s;
+  };
+  for (const int64_t lease : {1, 2, 3, 4}) ASSERT_TRUE(ChangeLease(KW_REQ_LEASE_GRANT, lease).ok());
+  for (const char* key : {"/p/1", "/p/2", "/q/1"}) ASSERT_TRUE(Put(key, 1).ok());
+  for (const char* key : {"/p/3", "/p0"}) ASSERT_TRUE(Put(key, 2).ok());
+  for (const char* key : {"/a", "/q/2"}) ASSERT_TRUE(Put(key, 3).ok());
+  for (const char* prefix : {"/p/", "/q/"}) ASSERT_TRUE(SetRule(prefix, "closed").ok());
+
+  EXPECT_EQ(renew(1), 0);
+  for (const int64_t lease : {2, 3, 4}) EXPECT_EQ(renew(lease), 60) << lease;
+  ASSERT_TRUE(SetRule("/q/", "").ok());
+  EXPECT_EQ(renew(1), 60);
+}
+
+TEST_F(ClosedPrefixTest, MarksTheClosedPrefixesInsideAPurgedOne) {
+  for (const char* prefix : {"/p/", "/p/x/", "/p0/", "/"}) ASSERT_TRUE(SetRule(prefix, "closed").ok());
+  ASSERT_TRUE(SetRule("/", "").ok());
+
+  ASSERT_TRUE(SetRule("/p/", "purged").ok());
+
+  EXPECT_EQ(GetRule("/p/x/"), "purged revision=5");
+  EXPECT_EQ(GetRule("/p0/"), "closed revision=5");
+}
+
 TEST_F(ClosedPrefixTest, EndsWatchesInsideAsCompactedUntilItIsReopened) {
   RecordedWatch current, lagging, future, wide, fresh, resumed, reopened;
   Watch(&current, "/p/", "/p0");

@@ -50,6 +50,9 @@ std::optional<int64_t> LeaseRequests::TtlOf(int64_t lease, bool is_renewal) {
   LeaseTable& leases = *parts_.state->leases;
   const int64_t now_ms = static_cast<int64_t>(parts_.self->now_ms());
   if (!is_renewal) return leases.Remaining(lease, now_ms);
+  // The lease has a copy in the prefix's new cluster. If its owner kept it here, two clients could hold one lock. An error would
+  // end the stream that also renews the owner's other leases, so the lease is reported as expired.
+  if (!parts_.state->closed_prefixes.FindEnclosingLease(leases.attached_keys(), lease).empty()) return 0;
   const int64_t ttl_s = leases.Renew(lease, now_ms);
   if (ttl_s == 0 && leases.Exists(lease)) return std::nullopt;  // Until its keys are gone, too.
   if (ttl_s != 0) Add(parts_.self->metrics.leases_renewed, 1);

@@ -86,6 +86,20 @@ std::optional<std::string_view> ClosedPrefixes::FindHoldingLease(const mvcc::Att
   return std::nullopt;
 }
 
+std::string_view ClosedPrefixes::FindEnclosingLease(const mvcc::AttachedKeys& keys, int64_t lease) const {
+  if (empty()) return {};
+  std::string_view first;
+  for (std::string cursor;;) {
+    std::vector<std::string> found;
+    keys.KeysFrom(lease, cursor, 1, &found);
+    if (found.empty()) return first;
+    const std::string_view prefix = FindEnclosing(found.front());
+    if (prefix.empty()) return {};
+    if (first.empty()) first = prefix;
+    cursor = FindPrefixEnd(prefix);
+  }
+}
+
 std::string ExplainClosedPrefix(std::string_view prefix) {
   return "keyway: prefix is closed: " + QuotePrefix(prefix) +
          ". Use the cluster that its keys are moving to, or check `keywayctl prefix list`";

@@ -39,6 +39,9 @@ class ClosedPrefixes {
   [[nodiscard]] std::optional<std::string_view> FindHoldingLease(const mvcc::AttachedKeys& keys,
                                                                  int64_t lease, std::string* cursor,
                                                                  size_t lookups_max) const;
+  // Finds the prefix of the first key of `lease`, if all its keys are closed. Such a lease is not renewed. The cost grows with
+  // the prefixes that hold its keys.
+  [[nodiscard]] std::string_view FindEnclosingLease(const mvcc::AttachedKeys& keys, int64_t lease) const;
 
  private:
   void AddIfOutermost(const std::string& prefix);

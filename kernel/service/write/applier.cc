@@ -396,7 +396,7 @@ Applier::Progress Applier::ClosePrefix() {
 Applier::Progress Applier::PurgePrefix() {
   if (!at_->run.has_value()) {
     const State& state = *parts_.state;
-    kw_rule rule = at_->proposal.rule;
+    const kw_rule& rule = at_->proposal.rule;
     const std::string_view prefix = ToView(rule.name);
     if (!state.closed_prefixes.HasRule(prefix)) {
       return Fail({KW_FAILED_PRECONDITION, KW_DETAIL_NONE},
@@ -409,10 +409,15 @@ Applier::Progress Applier::PurgePrefix() {
                   "keyway: prefix is closed: " + QuotePrefix(outer) +
                       " also holds the keys to purge. Purge or reopen that prefix first");
     }
-    const int64_t closed_at = DecodeClosedPrefix(ToView(state.rules.Find(rule)->value)).revision;
-    const std::string value = EncodeClosedPrefix({.is_purged = true, .revision = closed_at});
-    rule.value = ToSlice(value);
-    if (!SetRule(rule)) return Progress::kDone;
+    // The closed prefixes inside this one lose their keys too, and must say so after it has been reopened.
+    const auto& rules = state.rules.OfKind(KW_RULE_CLOSED_PREFIX);
+    const std::map<std::string, std::string> emptied(rules.lower_bound(std::string(prefix)),
+                                                     rules.lower_bound(FindPrefixEnd(prefix)));
+    for (const auto& [name, before] : emptied) {
+      const std::string value =
+          EncodeClosedPrefix({.is_purged = true, .revision = DecodeClosedPrefix(before).revision});
+      if (!SetRule({.kind = rule.kind, .name = ToSlice(name), .value = ToSlice(value)})) return Progress::kDone;
+    }
     auto* const op = at_->arena.New<kw_op>();
     *op = {.kind = KW_OP_DELETE, .key = rule.name, .end = at_->arena.CopyOf(FindPrefixEnd(prefix))};
     Proposal deletion;

@@ -9,6 +9,7 @@
 #include "backup/read/backup_state.h"
 #include "backup/read/point_in_time.h"
 #include "doctor/format.h"
+#include "keyway/prefix_copy_origin.h"
 
 namespace keyway {
 namespace {
@@ -139,6 +140,8 @@ std::pair<const BackupHistory*, const char*> FindLikelyHistory(const BackupFolde
                });
       },
       "it is the last one with the configured members");
+  rule_out([](const BackupHistory* history) { return IsPrefixCopy(history->record); },
+           "the other one has only the prefixes that were moved to a separate cluster");
   rule_out([](const BackupHistory* history) { return IsForcedAlone(*history); },
            "force_new_cluster has started the other one on a single member");
   const auto last_sign_ms = [](const BackupHistory* history) {

@@ -11,6 +11,7 @@
 #include "doctor/format.h"
 #include "keyway/closed_prefix.h"
 #include "keyway/etcd_file.hpp"
+#include "keyway/features.h"
 #include "keyway/message_fields.hpp"
 
 namespace keyway {
@@ -57,8 +58,8 @@ class PrefixCopyPlanner {
                                  const RecordCheck& check) {
     if (target.time_ms || target.revision != 0) ReadLastRules(sources, target);
     absl::Status status = CheckNotPurged();
-    if (status.ok()) status = ProveComplete();
     if (status.ok()) status = CountKeys(check);
+    if (status.ok()) status = ProveComplete();
     if (status.ok()) status = CheckNotEmpty();
     if (status.ok()) status = CheckLeasesAreNotShared();
     if (!status.ok()) return status;
@@ -114,6 +115,11 @@ class PrefixCopyPlanner {
     return earliest;
   }
 
+  [[nodiscard]] int64_t GetLastWrite(const std::string& prefix) const {
+    const auto found = last_writes_.find(prefix);
+    return found == last_writes_.end() ? 0 : found->second;
+  }
+
   [[nodiscard]] std::string ExplainMissingProof(const std::string& prefix) const {
     const std::string name = QuoteBackupKey(prefix);
     if (!last_rules_status_.ok()) {
@@ -122,9 +128,19 @@ class PrefixCopyPlanner {
                           ", because the newest backup cannot be read: ", last_rules_status_.message());
     }
     if (const std::optional<int64_t> closed_at = FindClosingRevision(prefix)) {
+      if (*closed_at <= state_.revision()) {
+        return absl::StrCat(name, " was closed at revision ", *closed_at, ", but has a write of revision ",
+                            GetLastWrite(prefix),
+                            ". The data has been in an etcd, which keeps the rule without enforcing it");
+      }
       return absl::StrCat(name, " was closed at revision ", *closed_at, ", after the restored revision ",
                           state_.revision(), ", so the copy may lack writes. Restore revision ", *closed_at,
                           " or a later one");
+    }
+    if (state_.cluster_version() == kClusterVersionOldest) {  // A backup of etcd names no version.
+      return absl::StrCat("this backup cannot prove that ", name,
+                          " is complete, because its source cannot close a prefix. Stop all writers, and "
+                          "then save a backup");
     }
     const std::string next =
         found_.maybe_chain != nullptr && found_.maybe_chain->kind == BackupChain::Kind::kContinuous
@@ -139,7 +155,7 @@ class PrefixCopyPlanner {
   absl::Status ProveComplete() {
     for (const auto& [prefix, count] : key_counts_) {
       const int64_t closed_at = FindClosingRevision(prefix).value_or(INT64_MAX);
-      if (closed_at <= state_.revision()) {
+      if (GetLastWrite(prefix) <= closed_at && closed_at <= state_.revision()) {
         copy_.closed_at[prefix] = closed_at;
       } else if (request_.has_stopped_writers) {
         copy_.unproven_prefixes.push_back(prefix);
@@ -147,7 +163,7 @@ class PrefixCopyPlanner {
         return absl::FailedPreconditionError(
             ExplainMissingProof(prefix) +
             ". If all writers of the prefix had stopped before the restored revision " +
-            "was saved, add --writers-stopped instead. That is the only way for a backup of etcd");
+            "was saved, add --writers-stopped");
       }
     }
     return absl::OkStatus();
@@ -161,7 +177,11 @@ class PrefixCopyPlanner {
       const PrefixChecksum::Key key = ReadKeyFields(record);
       copy_.checksum.Add(key);
       copy_.record_bytes += record.value.size();
-      for (auto& [prefix, count] : key_counts_) count += record.key.starts_with(prefix) ? 1 : 0;
+      for (auto& [prefix, count] : key_counts_) {
+        if (!record.key.starts_with(prefix)) continue;
+        ++count;
+        last_writes_[prefix] = key.mod_revision;  // The records ascend.
+      }
       if (key.lease != 0) first_keys_by_lease_.try_emplace(static_cast<uint64_t>(key.lease), record.key);
     });
     for (const auto& [lease, key] : first_keys_by_lease_) copy_.leases.insert(lease);
@@ -248,6 +268,7 @@ class PrefixCopyPlanner {
   ClosedPrefixes last_rules_;  // Those at the end of the backups.
   absl::Status last_rules_status_;
   std::map<std::string, uint64_t> key_counts_;  // It has every requested prefix.
+  std::map<std::string, int64_t> last_writes_;  // The newest revision of a live key, by prefix.
   absl::flat_hash_map<uint64_t, std::string> first_keys_by_lease_;
   PrefixCopy copy_;
 };

@@ -11,6 +11,7 @@
 
 #include "keyway/cipher.hpp"
 #include "keyway/etcd_file.hpp"
+#include "keyway/features.h"
 
 namespace keyway {
 namespace {
@@ -63,7 +64,7 @@ class PrefixCopyTest : public testing::Test {
       file->Add(kw_snapshot_record{.revision = ++revision, .is_delete = is_delete, .record = Slice(bytes)});
     for (const auto& [kind, name, value] : rules_)
       file->Add(kw_rule{.kind = kind, .name = Slice(name), .value = Slice(value)});
-    return file->Finish({}, "3.7.0");
+    return file->Finish({.size = sizeof(kw_snapshot), .cluster_version = kClusterVersionNewest}, "3.7.0");
   }
 
   const std::string path_ = testing::TempDir() + "/prefix_copy_test." + std::to_string(::getpid());
@@ -109,6 +110,15 @@ TEST_F(PrefixCopyTest, CountsEachLiveKeyOnce) {
   EXPECT_EQ(copy->checksum.FormatLine(6), expected.FormatLine(6));
   EXPECT_EQ(copy->leases, std::set<uint64_t>{9});
   EXPECT_TRUE(copy->unproven_prefixes.empty());
+}
+
+TEST_F(PrefixCopyTest, DistrustsARuleThatWasNotEnforced) {
+  Put("a/1");
+  Close("a/");
+  Put("a/2");
+
+  EXPECT_TRUE(IsRefused("was closed at revision 2, but has a write of revision 3", {{"a/"}}));
+  EXPECT_EQ(Plan({{"a/"}, true})->unproven_prefixes, std::vector<std::string>{"a/"});
 }
 
 TEST_F(PrefixCopyTest, NeedsAnEnclosingRuleOrTheOperatorsStatement) {

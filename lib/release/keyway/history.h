@@ -58,7 +58,7 @@ struct Fork {
   // These let a member of the parent history decide what to do. A failover sets all, and force_new_cluster `ends`.
   int64_t committed_revision = 0;  // The candidate's revision before it applied the rest of its log.
   std::string site;
-  std::vector<uint64_t> voters;  // Sorted.
+  std::vector<uint64_t> voters;  // Sorted. prefix_copy_origin.h has another use of it.
   // The last committed entry, and then the last entry of each term in the rest of the log that the fork has kept.
   std::vector<LogEnd> ends;
 };

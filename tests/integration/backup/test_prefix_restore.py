@@ -108,7 +108,8 @@ def test_a_snapshot_of_etcd_needs_the_statement_and_a_copy_can_be_split_again(
     snapshot = save(etcd, tmp_path / "etcd.db")
     first, second = make_target(encryption="0").one, make_target(name="second").one
 
-    assert STOPPED in restore(first, snapshot, COPY, code=BAD_INPUT)
+    refusal = restore(first, snapshot, COPY, code=BAD_INPUT)
+    assert STOPPED in refusal and "prefix close" not in refusal
     output = restore(first, snapshot, COPY, STOPPED)
 
     assert "Not verified" in output and ctl("prefix", "checksum", PODS, node=etcd).strip() in output
@@ -229,6 +230,28 @@ def test_the_copy_never_writes_into_the_backup_folder_of_the_source(
     assert json.loads(ctl("snapshot", "restore", own_folder, "--dry-run", "-w", "json"))["keys"] == len(pods)
     assert {file.suffix for file in own_folder.iterdir()} >= {".label"}
     assert all(f"-{0:016x}-0-" in file.name for file in own_folder.glob("*.label")), "it names no parent"
+
+
+def test_mistakes_around_the_flag_are_explained(
+    source: Any, make_target: Factory, tmp_path: pathlib.Path
+) -> None:
+    fill(source)
+    ctl("prefix", "close", PODS, node=source)
+    folder = tmp_path / "both"
+    folder.mkdir()
+    backup, target = save(source, folder / "source.db"), make_target(encryption="0").one
+
+    assert "repeat --prefix" in restore(target, backup, COPY, "/nodes/", code=BAD_ARGUMENTS)
+    assert "restore with --prefix instead" in run_keywayctl("snapshot", "restore", backup, "--dry-run").stderr
+    restore(target, backup, COPY)
+    assert "Without --prefix, you can" in restore(target, backup, COPY, code=1)
+
+    save(target.start(), folder / "target.db")
+    choice = run_keywayctl("snapshot", "restore", folder, "--dry-run", code=BAD_INPUT).stderr
+    (history,) = re.findall(r"likely choice is (--history=\w+)", choice)
+    assert (
+        json.loads(ctl("snapshot", "restore", folder, history, "--dry-run", "-w", "json"))["revision"] < BUMP
+    )
 
 
 def test_a_continuous_backup_proves_only_the_last_closing(

@@ -91,7 +91,13 @@ def test_close_purge_and_reopen(node: Any) -> None:
     (client,) = wait_until("the client", lambda: run_json(node, "prefix", "list")["prefixes"][0]["clients"])
     assert client["requests"] == 1
     refusal = run(node, "prefix", "purge", PODS, code=1)
-    for text in ("permanently deletes 3 keys", "no way back", client["address"], "add --yes"):
+    for text in (
+        "permanently deletes 3 keys",
+        "no way back",
+        "a wider range",
+        client["address"],
+        "add --yes",
+    ):
         assert text in refusal
     refusal = run(node, "prefix", "reopen", PODS, code=1)
     assert "two copies that diverge" in refusal and "add --yes" in refusal
@@ -149,17 +155,52 @@ def test_the_checksum_covers_exactly_the_prefixes(node: Any) -> None:
     assert [line.split(",")[0] for line in sums[1:]] == ["Keys: 61", "Keys: 63", "Keys: 66"]
     assert sums[2] == sums[0]
 
-    node.client.put(KEYS[1], b"old")
+    node.client.put(b"/other", b"")
     run(node, "prefix", "close", PODS, PODS + "a/")
     assert read_sums(f"--rev={revision}") == sums
+    run(node, "prefix", "reopen", PODS, PODS + "a/", "--yes")
+    node.client.put(KEYS[1], b"old")
+    run(node, "prefix", "close", PODS, PODS + "a/")
     assert list_states(node) == [("closed", 63), ("closed", 61)]
     assert "Purge or reopen that prefix first" in run(node, "prefix", "purge", PODS + "a/", "--yes", code=1)
     now = run_json(node, "prefix", "checksum", PODS)
-    assert (now["keys"], now["revision"]) == (63, revision + 1) and now["checksum"] not in sums[0]
+    assert (now["keys"], now["revision"]) == (63, revision + 2) and now["checksum"] not in sums[0]
 
     run(node, "compaction", revision + 1)
     assert "without --rev" in run(node, "prefix", "checksum", PODS, f"--rev={revision}", code=1)
     assert "has not reached" in run(node, "prefix", "checksum", PODS, "--rev=1000", code=1)
+
+
+@pytest.mark.parametrize("key", [b"/app/pods/", b"/app/pods/a/0", b"/app/pods/b/1", b"/app/pods/z"])
+def test_the_checksum_of_a_revision_fails_after_later_changes(node: Any, key: bytes) -> None:
+    lease = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3600)).ID
+    revision = node.client.KV.Put(rpc.PutRequest(key=b"/app/pods/leased", lease=lease)).header.revision
+    command = ("prefix", "checksum", PODS, f"--rev={revision}")
+    line = run(node, *command)
+    node.client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease))
+    node.client.put(b"/app/pods0", b"outside")
+    assert run(node, *command) == line
+
+    node.client.put(key, b"late")
+    output = run(node, *command, code=1)
+    assert output.startswith(line) and "outdated, because 1 key changed" in output
+    node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=KEYS[1]))
+    run(node, "prefix", "close", PODS)
+    assert "outdated, because 2 keys changed" in run(node, *command, code=1)
+
+
+def test_the_holder_of_a_closed_lock_loses_it_and_is_listed(make_cluster: Any) -> None:
+    follower = make_cluster(3, tls="0").leader_first()[1]
+    for lease, key in ((1, KEYS[1]), (2, b"/other")):
+        follower.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=lease, TTL=3600))
+        follower.client.KV.Put(rpc.PutRequest(key=key, lease=lease))
+    run(follower, "prefix", "close", PODS)
+
+    renewals = [rpc.LeaseKeepAliveRequest(ID=lease) for lease in (1, 2)]
+    responses = follower.client.Lease.LeaseKeepAlive(iter(renewals))
+
+    assert {response.ID: response.TTL for response in responses} == {1: 0, 2: 3600}
+    wait_until("the holder", lambda: run_json(follower, "prefix", "list")["prefixes"][0]["clients"])
 
 
 def test_only_root_manages_the_rules_on_the_gateway(node: Any) -> None:

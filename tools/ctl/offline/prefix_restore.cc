@@ -107,6 +107,15 @@ absl::Status CompletePrefixFlags(RestoreFlags* flags) {
     return absl::InvalidArgumentError("--prefix " + Quoted(prefix) +
                                       " must end in \"/\", so that it does not also match longer names");
   }
+  for (const std::string& file : flags->files) {
+    std::error_code ignored;
+    if (flags->files.size() == 1 || !IsClosablePrefix(file) || ParseS3Url(file) ||
+        std::filesystem::exists(file, ignored))
+      continue;
+    return absl::InvalidArgumentError(
+        "the backup " + Quoted(file) +
+        " does not exist. If it is meant as a prefix, repeat --prefix before it");
+  }
   if (flags->replaces_data) {
     return absl::InvalidArgumentError(
         "--prefix cannot be combined with --replace, which could replace a member of the source with a part "
@@ -166,6 +175,20 @@ absl::StatusOr<PrefixCopy> PlanPrefixRestore(const RestoreFlags& flags, const Pr
   if (!status.ok()) return status;
   found->notes.insert(found->notes.end(), copy->warnings.begin(), copy->warnings.end());
   return copy;
+}
+
+void NoteClosedPrefixes(FoundBackup* found) {
+  std::vector<std::string> names;
+  found->state->VisitRules([&names](uint32_t kind, std::string_view name, std::string_view value) {
+    if (kind == KW_RULE_CLOSED_PREFIX && !DecodeClosedPrefix(value).is_purged)
+      names.push_back(QuoteBackupKey(name));
+  });
+  if (names.empty()) return;
+  const std::string more = names.size() == 1 ? "" : absl::StrCat(" and ", names.size() - 1, " more");
+  found->notes.push_back(absl::StrCat(
+      "this restores all keys, and the closed prefix ", names.front(), more,
+      " will stay closed. To move a prefix to a new cluster, restore with --prefix instead. Reopening it in "
+      "a second cluster would make its clients silently miss changes"));
 }
 
 }  // namespace keyway::ctl

@@ -38,4 +38,7 @@ absl::StatusOr<PrefixTarget> ReadPrefixTarget(const RestoreFlags& flags, const b
 absl::StatusOr<PrefixCopy> PlanPrefixRestore(const RestoreFlags& flags, const PrefixTarget& target,
                                              FoundBackup* found);
 
+// Adds a warning to `found` if a restore without --prefix has closed prefixes, because the flag may have been forgotten.
+void NoteClosedPrefixes(FoundBackup* found);
+
 }  // namespace keyway::ctl

@@ -679,6 +679,7 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   }
   if (!error.empty()) return fail(kInvalidInput);
   const PrefixCopy* const maybe_copy = copy.ok() ? &*copy : nullptr;
+  if (maybe_copy == nullptr) NoteClosedPrefixes(&found);
   progress.Hide();  // Reading the manual backups may have shown it again.
   found.PrintNotes();
   if (flags.is_dry_run) return RunDryRestore(context, flags, maybe_copy, &found);

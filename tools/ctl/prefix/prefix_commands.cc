@@ -191,6 +191,10 @@ class PrefixCommand {
         WarnAboutPrefix("these clients have recently tried to use it here: " + clients + ".");
     }
     if (!refused.gap().empty()) WarnAboutPrefix(refused.gap());
+    WarnAboutPrefix(
+        "clients that read or watch a wider range, such as the prefix without its last slash, are not "
+        "listed. "
+        "They will see these keys as deleted.");
     if (const int code =
             Confirm("after a purge, there is no way back to this cluster. Make sure that the new "
                     "cluster serves these keys and has a backup.",
@@ -266,7 +270,7 @@ class PrefixCommand {
   void WarnBeforeReopening(const std::string& prefix) {
     const std::string name = QuoteForTerminal(prefix);
     if (NameState(prefix) == "open") return WarnAboutPrefix(name + " is not among the closed prefixes.");
-    // The purge of a wider prefix also empties the closed prefixes inside it.
+    // A prefix may have been closed inside one that was already purged.
     const bool is_purged = std::ranges::any_of(rules_.prefixes(), [&](const keywaypb::PrefixRule& rule) {
       return rule.is_purged() && prefix.starts_with(rule.prefix());
     });
@@ -380,10 +384,12 @@ int RunPrefixChecksum(const Context& context, int64_t revision, Arguments prefix
   Client client(context);
   if (const int code = client.Connect(); code != kOk) return client.Report(code);
   const PrefixRules rules = ReadPrefixRules(&client);
+  const bool has_revision = revision != 0;
   PrefixChecksum checksum;
+  int64_t changed_count = 0;
   for (const std::string& prefix : KeepOutermostPrefixes(std::move(prefixes))) {
     const uint64_t count_before = checksum.count();
-    const Fault fault = AddPrefixToChecksum(&client, rules, prefix, &revision, &checksum);
+    const Fault fault = AddPrefixToChecksum(&client, rules, prefix, &revision, &checksum, &changed_count);
     if (fault.code != kOk) return Fail(fault.code, fault.text);
     if (checksum.count() == count_before) WarnAboutPrefix(QuoteForTerminal(prefix) + " has no keys.");
   }
@@ -392,7 +398,12 @@ int RunPrefixChecksum(const Context& context, int64_t revision, Arguments prefix
   } else {
     PrintLine(checksum.FormatLine(revision));
   }
-  return kOk;
+  if (!has_revision || changed_count == 0) return kOk;
+  return Fail(
+      kError,
+      absl::StrCat("a copy of revision ", revision, " is outdated, because ", ShowKeyCount(changed_count),
+                   " changed here afterwards. Do not start the new cluster from it. Close the "
+                   "prefix or stop its writers, and save another backup"));
 }
 
 }  // namespace
@@ -411,11 +422,13 @@ void AddPrefixCommands(Command* root, const Context* context) {
   };
   add_change("close", "Refuse all writes, reads and watches of a prefix", &PrefixCommand::Close)
       ->Explain(
-          "Each prefix must end with \"/\". The command succeeds only when every member, including learners "
-          "and "
-          "read\nreplicas, has applied the rule. After --command-timeout, it names the members that lag and "
-          "exits "
-          "with 1.\nThe rule is then in force, and the command can be repeated. It needs the role root.");
+          "Each prefix must end with \"/\". Reads and watches of a wider range still succeed. A lease that\n"
+          "has only closed keys can no longer be renewed. The command succeeds only when every member,\n"
+          "including learners and read replicas, has applied the rule. After --command-timeout, it names "
+          "the\n"
+          "members that lag and exits with 1. The rule is then in force, and the command can be repeated. "
+          "It\n"
+          "needs the role root.");
   group
       ->Add("list", "List the closed prefixes and the clients that still use them",
             [=](const Arguments& arguments) {
@@ -430,13 +443,13 @@ void AddPrefixCommands(Command* root, const Context* context) {
       ->Add(
           "checksum <prefix>...", "Print the number and the checksum of the keys under a prefix",
           [=](const Arguments& arguments) { return RunPrefixChecksum(*context, flags->revision, arguments); })
-      ->Add("rev", &flags->revision, "Read the keys at this revision. 0 means the current one.")
+      ->Add("rev", &flags->revision,
+            "Read the keys at this revision, and fail if any have changed since. 0 means the current one.")
       ->Explain(
-          "The checksum covers each key's name, value, revisions, version and lease. Compare it with the "
-          "output "
-          "of\n`snapshot restore --prefix`. The command also works on etcd, and with the role root on a "
-          "closed "
-          "prefix.");
+          "The checksum covers each key's name, value, revisions, version and lease. Compare it with the\n"
+          "output of `snapshot restore --prefix`. The command also works on etcd, and with the role root on "
+          "a\n"
+          "closed prefix.");
   AddYesFlag(add_change("reopen", "Let clients use a closed prefix again",
                         [=](PrefixCommand* command) { return command->Reopen(flags->is_confirmed); }),
              &flags->is_confirmed)

@@ -36,6 +36,39 @@ Fault ExplainChecksumFailure(int code, const Client& client, const std::string& 
   return {code, start + ": " + client.ErrorWithSilentMembers()};
 }
 
+// Reads the current keys of a prefix beside those of an earlier revision, and counts the differences.
+class ChangeCounter {
+ public:
+  ChangeCounter(Client* client, const std::string& prefix, const std::string& range_end, int64_t* count)
+      : prefix_(prefix), pages_(client, prefix, 0, /*keys_only=*/true, kChecksumPageKeysMax), count_(count) {
+    pages_.SetRangeEnd(range_end);
+  }
+
+  // Takes the earlier keys in ascending order, and then an empty one.
+  Fault CompareWith(const mvccpb::KeyValue& earlier) {
+    while (true) {
+      if (current_.key().empty()) {
+        if (Fault fault = pages_.ReadNext(&current_); fault.code != kOk) return fault;
+      }
+      if (!current_.key().starts_with(prefix_) ||
+          (!earlier.key().empty() && current_.key() > earlier.key())) {
+        if (!earlier.key().empty() && earlier.lease() == 0) ++*count_;
+        return {};
+      }
+      const bool is_same_key = current_.key() == earlier.key();
+      if (!is_same_key || current_.mod_revision() != earlier.mod_revision()) ++*count_;
+      current_.Clear();
+      if (is_same_key) return {};
+    }
+  }
+
+ private:
+  const std::string prefix_;
+  KeyPages pages_;
+  int64_t* const count_;
+  mvccpb::KeyValue current_;  // It has been read, but not compared.
+};
+
 }  // namespace
 
 std::optional<int64_t> CountPrefixKeys(Client* client, const PrefixRules& rules, const std::string& prefix) {
@@ -52,25 +85,25 @@ std::optional<int64_t> CountPrefixKeys(Client* client, const PrefixRules& rules,
 }
 
 Fault AddPrefixToChecksum(Client* client, const PrefixRules& rules, const std::string& prefix,
-                          int64_t* revision, PrefixChecksum* checksum) {
-  const etcdserverpb::RangeRequest range = MakeReadableRange(rules, prefix);
-  if (*revision == 0) {
-    etcdserverpb::RangeRequest request = range;
-    request.set_count_only(true);
-    etcdserverpb::RangeResponse now;
-    if (const int code = client->Call(kRange, request, &now); code != kOk) {
-      return ExplainChecksumFailure(code, *client, prefix, 0);
-    }
-    *revision = now.header().revision();
+                          int64_t* revision, PrefixChecksum* checksum, int64_t* changed_count) {
+  etcdserverpb::RangeRequest range = MakeReadableRange(rules, prefix);
+  range.set_count_only(true);
+  etcdserverpb::RangeResponse now;
+  if (const int code = client->Call(kRange, range, &now); code != kOk) {
+    return ExplainChecksumFailure(code, *client, prefix, 0);
   }
+  if (*revision == 0) *revision = now.header().revision();
   KeyPages pages(client, prefix, *revision, /*keys_only=*/false, kChecksumPageKeysMax);
   pages.SetRangeEnd(range.range_end());
+  std::optional<ChangeCounter> changes;
+  if (*revision != now.header().revision()) changes.emplace(client, prefix, range.range_end(), changed_count);
   Progress progress(ProgressUnit::kKeys);
   for (mvccpb::KeyValue pair;;) {
-    if (const Fault fault = pages.ReadNext(&pair); fault.code != kOk) {
-      return ExplainChecksumFailure(fault.code, *client, prefix, *revision);
-    }
-    if (!pair.key().starts_with(prefix)) return {};
+    Fault fault = pages.ReadNext(&pair);
+    if (!pair.key().starts_with(prefix)) pair.Clear();
+    if (fault.code == kOk && changes.has_value()) fault = changes->CompareWith(pair);
+    if (fault.code != kOk) return ExplainChecksumFailure(fault.code, *client, prefix, *revision);
+    if (pair.key().empty()) return {};
     checksum->Add({.key = pair.key(),
                    .value = pair.value(),
                    .create_revision = pair.create_revision(),

@@ -18,7 +18,9 @@ namespace keyway::ctl {
 std::optional<int64_t> CountPrefixKeys(Client* client, const PrefixRules& rules, const std::string& prefix);
 
 // Adds the keys at `*revision`, a few megabytes at a time. If that is 0, it is set to the current revision first.
+// Otherwise, it adds the keys that have been put or deleted since then to `*changed_count`. A deleted key with a lease does
+// not count, because leases also expire in a closed prefix.
 Fault AddPrefixToChecksum(Client* client, const PrefixRules& rules, const std::string& prefix,
-                          int64_t* revision, PrefixChecksum* checksum);
+                          int64_t* revision, PrefixChecksum* checksum, int64_t* changed_count);
 
 }  // namespace keyway::ctl
