@@ -20,7 +20,7 @@ import sbom
 import sources
 import tree
 import trial
-from spec import Refused, Spec
+from spec import PORTABLE_FORMATS, Refused, Spec
 
 
 def refuse_missing_tools(spec):
@@ -131,9 +131,9 @@ def pack(spec, root, output, about, packages, time):
         target = output / (root.name if form == "dir" else f"{root.name}.{form}")
         if form == "tar.zst":
             formats.tar_zst(root, target, time)
-        elif form in ("tar.gz", "complete.tar.gz"):
-            target = target.with_name(f"{root.name}-linux-amd64{'-complete' if spec.is_complete else ''}.tar.gz")
-            formats.tar_gz(spec, root, target, time)
+        elif form in PORTABLE_FORMATS:
+            target = target.with_name(f"{root.name}-linux-amd64{'-' if spec.is_complete else '.'}{form}")
+            formats.pack_portable(spec, root, target, time)
         elif form == "deb":
             formats.deb(spec, root, target, about["glibc"], time)
         elif form == "oci":

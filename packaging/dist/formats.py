@@ -2,6 +2,7 @@
 """Packs the folder of a distribution: the same bytes for the same files."""
 
 import gzip
+import io
 import os
 import pathlib
 import shutil
@@ -60,11 +61,20 @@ def write_tar(root, stream, time):
             tar.add(path, str(path.relative_to(root.parent)), recursive=False, filter=plain)
 
 
-def tar_gz(spec, root, target, time):
+def open_compressed(target: pathlib.Path, time: int) -> io.BufferedIOBase:
+    if target.suffix == ".gz":
+        return gzip.GzipFile(target, "wb", compresslevel=6, mtime=time)
+    import lzma  # Some builds of Python lack this module, and no other format needs it.
+
+    # The dictionary is larger than the portable executable, so its further copies take almost no space. gzip's has 32 KiB.
+    return lzma.LZMAFile(target, "wb", filters=[{"id": lzma.FILTER_LZMA2, "preset": 3, "dict_size": 64 << 20}])
+
+
+def pack_portable(spec, root, target, time):
     """Packs the complete archive, or the portable executable in the layout of etcd's releases."""
     source = spec.file.parent / spec.dist.source
     with tempfile.TemporaryDirectory() as folder:
-        top = pathlib.Path(folder, target.name.removesuffix(".tar.gz"))
+        top = pathlib.Path(folder, target.name.rpartition(".tar.")[0])
         if spec.is_complete:
             complete.lay_out(source, root, top)
         else:
@@ -74,7 +84,7 @@ def tar_gz(spec, root, target, time):
             shutil.copy(root / "share/keyway/sbom.spdx.json", top)
             shutil.copy(root / "etc/keyway/keyway.toml", top)
             archive_files.copy_all(source, top, archive_files.PLACES)
-        with gzip.GzipFile(target, "wb", compresslevel=6, mtime=time) as out:
+        with open_compressed(target, time) as out:
             write_tar(top, out, time)
 
 

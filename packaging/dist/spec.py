@@ -55,7 +55,9 @@ class Checks:
 
 
 CHOICES = {"link": ["dynamic", "static", "portable"], "conformance": ["off", "quick", "full"]}
-FORMATS = ["dir", "tar.zst", "deb", "oci", "tar.gz", "complete.tar.gz"]
+SMALL_ARCHIVE_FORMATS = ["tar.xz", "tar.gz"]
+PORTABLE_FORMATS = [*SMALL_ARCHIVE_FORMATS, "complete.tar.gz"]
+FORMATS = ["dir", "tar.zst", "deb", "oci", *PORTABLE_FORMATS]
 PORTABLE_NAMES = ["etcd", "etcdctl", "etcdutl", "keywayd", "keywayctl", "keyway-etcd"]
 COMPLETE_PROGRAMS = ["keywayd", "keywayctl", "keyway-etcd", "keyway-plugin-test"]
 
@@ -159,12 +161,13 @@ class Spec:
         ids = [plugin.id for plugin in self.plugins]
         if not ids or len(set(ids)) < len(ids):
             raise Refused("write one [[plugin]] section for each plugin: at least one, and no id twice")
-        if self.dist.link == "portable" or {"tar.gz", "complete.tar.gz"} & set(self.dist.formats):
+        if self.dist.link == "portable" or set(PORTABLE_FORMATS) & set(self.dist.formats):
             self.check_portable()
 
     def check_portable(self):
-        if self.dist.link != "portable" or not (self.is_complete or self.dist.formats == ["tar.gz"]) or not self.dist.sysroot:
-            raise Refused('[dist] link = "portable", formats = ["tar.gz"] and sysroot = "PATH" work only together')
+        is_small = bool(self.dist.formats) and set(self.dist.formats) <= set(SMALL_ARCHIVE_FORMATS)
+        if self.dist.link != "portable" or not (self.is_complete or is_small) or not self.dist.sysroot:
+            raise Refused('[dist] link = "portable", the formats "tar.xz" or "tar.gz", and sysroot = "PATH" work only together')
         if self.is_complete and self.dist.programs != COMPLETE_PROGRAMS:
             raise Refused(f"[dist] programs: the complete archive needs {COMPLETE_PROGRAMS}")
         if not self.is_complete and (unknown := set(self.dist.programs) - set(PORTABLE_NAMES)):

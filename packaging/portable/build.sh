@@ -18,10 +18,10 @@ fi
 # shellcheck source=/dev/null
 source packaging/version.sh
 version=$(package_version "$(build/bin/keywayd --version)")
-rm -f build/package/{keyway-*-linux-amd64*.tar.gz,SHA256SUMS}
+rm -f build/package/{keyway-*-linux-amd64*.tar.[gx]z,SHA256SUMS}
 for name in archive complete; do
   sed "s/^version = .*/version = \"$version\"/" "packaging/standard/$name.toml" >"$work/dist.toml"
   SOURCE_DATE_EPOCH=$(commit_time) build/bin/keywayctl dist build "$work/dist.toml" --output build/package
 done
 cd build/package
-sha256sum keyway-*-linux-amd64*.tar.gz >SHA256SUMS
+sha256sum keyway-*-linux-amd64*.tar.[gx]z >SHA256SUMS
