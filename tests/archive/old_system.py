@@ -75,9 +75,9 @@ class OldSystem:
         assert (done.returncode == 0) == succeeds, done.stdout + done.stderr
         return done.stdout if succeeds else done.stderr
 
-    def start(self, name: str, *words: str) -> Launched:
+    def start(self, name: str, *words: str, **variables: str) -> Launched:
         log = self.root.parent / f"server-{len(self.servers)}.log"
-        self.servers.append(Launched(log, [*self._enter(name), *words], program=Path("unshare")))
+        self.servers.append(Launched(log, [*self._enter(name), *words], variables, program=Path("unshare")))
         return self.servers[-1]
 
 

@@ -2,9 +2,13 @@
 """The tests of `make test-archive`. They need root, and use etcd's ports in a network namespace of their own."""
 
 import ctypes
+import gzip
+import hashlib
 import json
+import lzma
 import re
 import shutil
+import signal
 import ssl
 import subprocess
 import urllib.request
@@ -14,18 +18,23 @@ from old_system import LIBC_HOOKS, SYSROOT, OldSystem, serve_names
 
 from harness import paths, peers, pki
 from harness.cluster import wait_until
+from harness.faulty_plugin import build_faulty_plugin
 from harness.launcher import Launched
 from harness.strict_s3 import StrictStore
+from harness.toolchain_root import TOOLCHAIN, find_complete_archive, install_toolchain
 
 pytestmark = [pytest.mark.disk, pytest.mark.machine_network]
 CLONE_NEWNET = 0x40000000
 PATIENT = ["--dial-timeout=60s", "--command-timeout=60s"]
 DEBIAN_BUNDLE, RHEL_BUNDLE = "etc/ssl/certs/ca-certificates.crt", "etc/pki/tls/certs/ca-bundle.crt"
+PROGRAMS = ["etcd", "etcdctl", "etcdutl", "keywayd", "keywayctl"]
 
 
 @pytest.fixture(scope="module", autouse=True)
 def private_network():
-    peers.etcd()  # Its first build needs the network.
+    # Both need the network the first time.
+    peers.etcd()
+    install_toolchain()
     libc = ctypes.CDLL(None)
     with open("/proc/self/ns/net") as original:
         assert libc.unshare(CLONE_NEWNET) == 0, "these tests need root"
@@ -35,13 +44,18 @@ def private_network():
         assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
 
 
+def find_archive(suffix):
+    (archive,) = paths.PACKAGES.glob(f"keyway-*-linux-amd64{suffix}")
+    return archive
+
+
 @pytest.fixture(scope="module")
 def unpacked(tmp_path_factory):
     subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=paths.PACKAGES, check=True)
-    (archive,) = paths.PACKAGES.glob("keyway-*-linux-amd64.tar.gz")
+    archive = find_archive(".tar.xz")
     folder = tmp_path_factory.mktemp("unpacked")
-    subprocess.run(["tar", "xzf", archive], cwd=folder, check=True)
-    yield folder / archive.name.removesuffix(".tar.gz")
+    subprocess.run(["tar", "xf", archive], cwd=folder, check=True)
+    yield folder / archive.name.removesuffix(".tar.xz")
     shutil.rmtree(folder)
 
 
@@ -81,6 +95,39 @@ def make_tls_flags(port):
         f"--advertise-client-urls=https://from-dns.test:{port}",
     ]
     return [*urls, "--cert-file=cert.pem", "--key-file=key.pem"]
+
+
+def test_the_small_archive_is_less_than_half_of_the_complete_one():
+    assert find_archive(".tar.xz").stat().st_size < find_complete_archive().stat().st_size / 2
+
+
+def test_both_formats_have_the_same_contents_and_a_checksum():
+    xz, gz = find_archive(".tar.xz"), find_archive(".tar.gz")
+    with lzma.open(xz) as first, gzip.open(gz) as second:
+        assert hashlib.file_digest(first, "sha256").digest() == hashlib.file_digest(second, "sha256").digest()
+    listed = (paths.PACKAGES / "SHA256SUMS").read_text().split()[1::2]
+    assert set(listed) == {xz.name, gz.name, find_complete_archive().name}
+
+
+@pytest.mark.parametrize("suffix", [".tar.xz", ".tar.gz"])
+def test_each_program_works_if_it_is_extracted_alone(system, unpacked, suffix):
+    system.programs = system.work / "programs"
+    system.programs.mkdir()
+    for name in PROGRAMS:
+        empty = system.work / f"only-{name}"
+        empty.mkdir()
+        command = ["tar", "xf", find_archive(suffix), "--strip-components=1", f"{unpacked.name}/{name}"]
+        subprocess.run(command, cwd=empty, check=True)
+        (empty / name).rename(system.programs / name)
+
+    server = system.start("etcd").wait_ready()
+    ctl(system, "put", "key", "value")
+    ctl(system, "snapshot", "save", "backup.db")
+    stop(server)
+    system.run("etcdutl", "snapshot", "restore", "backup.db", "--data-dir=restored")
+    system.start("keywayd", "--etcd-flags", "--data-dir=restored").wait_ready()
+
+    assert system.run("keywayctl", *PATIENT, "get", "key") == "key\nvalue\n"
 
 
 def test_the_archive_has_the_licenses_of_its_libraries(unpacked):
@@ -172,6 +219,42 @@ def test_the_executable_is_hardened_and_exports_only_its_hooks(unpacked):
     assert "NOW PIE" in listing and "GNU_RELRO" in listing and re.search(r"GNU_STACK.* RW ", listing)
     assert "RPATH" not in listing and "RUNPATH" not in listing
     assert set(re.findall(r"FUNC +\w+ +\w+ +\d+ (.*)", listing)) == LIBC_HOOKS
+
+
+def start_with_faulty_plugin(system, unpacked, fault, site):
+    shutil.copy(TOOLCHAIN / "lib/libgcc_s.so.1", system.root / "lib64")  # glibc loads it in pthread_exit().
+    flags = [f"--sysroot={SYSROOT}", f"-B{SYSROOT}/usr/lib64", f"-L{SYSROOT}/usr/lib64"]
+    build_faulty_plugin(system.root / "usr/local/lib/keyway/plugins", "KW_ADMISSION", *flags)
+    config = (unpacked / "keyway.toml").read_text().replace("/var/lib/keyway", "/srv/data")
+    system.write("etc/keyway.toml", config.replace('"cheap"', '"off"') + '[[admission]]\nplugin = "faulty"\n')
+    return system.start("keywayd", "--config=/etc/keyway.toml", FAULT=fault, FAULT_SITE=site)
+
+
+@pytest.mark.parametrize(
+    ("fault", "site", "verdict", "status"),
+    [
+        ("exit", "load", "library.load called exit(0)", 3),
+        ("_exit", "start", "kw_plugin.start called _exit(0)", 3),
+        ("pthread_exit", "load", "library.load ended in std::terminate", 3),
+        ("pthread_exit", "start", "kw_plugin.start crashed with SIGABRT", -signal.SIGABRT),
+        ("crash", "start", "kw_plugin.start crashed with SIGSEGV", -signal.SIGSEGV),
+        ("overflow", "thread", "started in kw_plugin.start, overflowed the stack", -signal.SIGSEGV),
+    ],
+)
+def test_a_plugin_that_ends_the_process_is_named(system, unpacked, fault, site, verdict, status):
+    server = start_with_faulty_plugin(system, unpacked, fault, site)
+
+    assert server.wait_exit() == status
+    assert re.search(f"plugin faulty broke the contract: .*{re.escape(verdict)}", server.output())
+
+
+def test_a_plugin_may_end_its_own_thread_and_its_file_may_be_overwritten(system, unpacked):
+    server = start_with_faulty_plugin(system, unpacked, "pthread_exit", "thread").wait_ready()
+
+    system.write("usr/local/lib/keyway/plugins/faulty.so", "")
+
+    assert ctl(system, "put", "key", "value") == "OK\n"
+    stop(server)
 
 
 def test_the_backports_behave_like_glibc(system, tmp_path, monkeypatch):
@@ -337,6 +420,7 @@ def test_etcd_alone_adopts_the_data_of_a_real_etcd(system, tmp_path):
     ("old", "new", "error"),
     [
         ('"tar.gz"', '"deb"', "work only together"),
+        ('"tar.xz", "tar.gz"', '"tar.xz", "complete.tar.gz"', "work only together"),
         ('"portable"', '"static"', "work only together"),
         ('"etcdutl"', '"keyway-plugin-test"', "keyway-plugin-test is not portable"),
         ('id = "backup"', 'id = "mine"\nfile = "mine.so"', "cannot contain third-party plugins"),

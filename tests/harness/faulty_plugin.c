@@ -3,7 +3,7 @@
  * A plugin of any kind that fails on request. INTERFACE and VERSION are defined by the build, and these variables of the
  * environment select the failure:
  *
- *   FAULT       crash, overflow, exit, _exit or hang
+ *   FAULT       crash, overflow, exit, _exit, pthread_exit or hang
  *   FAULT_SITE  table (any function of the interface), load, start, thread, done, deliver, timer or completion
  *   FAULT_FILE  if it is set, the plugin works unless this file exists */
 #define _GNU_SOURCE
@@ -44,6 +44,7 @@ void FailAt(const char* site) {
   if (is_set("FAULT", "overflow")) descend(0);
   if (is_set("FAULT", "exit")) exit(0);
   if (is_set("FAULT", "_exit")) _exit(0);
+  if (is_set("FAULT", "pthread_exit")) pthread_exit(NULL);
   while (is_armed()) usleep(50000);
 }
 
