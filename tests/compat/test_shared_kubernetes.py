@@ -2,11 +2,9 @@
 """Two Kubernetes API servers share one cluster, as docs/operate/shared-kubernetes.md describes."""
 
 import contextlib
-import http.client
 import itertools
 import json
 import shlex
-import ssl
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +13,7 @@ import pytest
 
 from harness import paths, peers
 from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
+from harness.control_plane import send_request
 from harness.manual import read_blocks, read_commands
 from harness.versions import NEWEST_VERSION, read_versions, run_ctl
 
@@ -70,16 +69,7 @@ class ApiServer:
         self.process.wait()
 
     def send(self, method, path, body=None):
-        """Returns the response's status and text."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": "Bearer secret", "Content-Type": kind}
-        connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=60, context=context)
-        with contextlib.closing(connection):
-            connection.request(method, path, body and json.dumps(body), headers)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
+        return send_request(self.port, method, path, body)
 
     def call(self, method, path, body=None):
         status, text = self.send(method, path, body)

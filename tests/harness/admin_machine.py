@@ -11,8 +11,10 @@ from harness.cluster import free_port
 
 STAND_INS = {
     # The remote command gets the host's folder in place of /etc/keyway and /var/lib/keyway.
-    "ssh": 'export HOST_ROOT="$PWD/hosts/${1#root@}"; shift; mkdir -p "$HOST_ROOT"\n'
-    'sed "s|/etc/keyway|$HOST_ROOT/etc|g; s|/var/lib/keyway|$HOST_ROOT/data|g" | "$@"',
+    "ssh": 'export HOST_ROOT="$PWD/hosts/${1#root@}"; shift; mkdir -p "$HOST_ROOT"; cd "$HOST_ROOT"\n'
+    'relocate() { sed "s|/etc/keyway|$HOST_ROOT/etc|g; s|/var/lib/keyway|$HOST_ROOT/data|g"; }\n'
+    'relocate | sh -c "$(echo "$*" | relocate)"',
+    "scp": 'ssh "${2%%:*}" cp "$PWD/$1" "$(echo "${2#*:}" | grep . || echo .)" < /dev/null',
     "systemctl": 'echo "$1" >> "$HOST_ROOT/systemctl.log"',
     "chgrp": "",
     "chown": "",

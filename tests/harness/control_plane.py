@@ -1,7 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs Kubernetes' API server and controllers on a cluster."""
 
+import contextlib
+import http.client
+import json
 import os
+import ssl
 import subprocess
 
 import pytest
@@ -31,6 +35,27 @@ def on_keyway_by_itself(kind):
         pytest.skip("it chooses its variant itself: once is enough")
 
 
+def make_store_flags(cluster):
+    """Returns the API server's flags for a cluster, or for a list of some members."""
+    files = next(iter(cluster)).cluster.client_files
+    tls = {"ca": files.ca, "cert": files.own.cert, "key": files.own.key} if files else {}
+    servers = ",".join(node.client_url for node in cluster)
+    return {"--etcd-servers": servers} | {f"--etcd-{kind}file": path for kind, path in tls.items()}
+
+
+def send_request(port, method, path, body=None):
+    """Calls an API server as its administrator, and returns the response's status and text."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+    headers = {"Authorization": "Bearer secret", "Content-Type": kind}
+    connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=context)
+    with contextlib.closing(connection):
+        connection.request(method, path, body and json.dumps(body), headers)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
 class ControlPlane:
     """An API server and the controllers on a cluster. Its log and files are in `folder`."""
 
@@ -45,14 +70,12 @@ class ControlPlane:
             self.start_controllers()
 
     def start_api_server(self, cluster):
-        """`cluster` can also be a list of some members."""
+        """`cluster` can also be a list of some members, or a dictionary of the store's flags."""
         port, folder, key = self.port, self.folder, self.folder / "accounts.key"
-        files = next(iter(cluster)).cluster.client_files
-        tls = {"ca": files.ca, "cert": files.own.cert, "key": files.own.key} if files else {}
+        store = cluster if isinstance(cluster, dict) else make_store_flags(cluster)
         self.start(
             "kube-apiserver", f"--secure-port={port}", "--bind-address=127.0.0.1", "--advertise-address=192.0.2.1",
-            f"--etcd-servers={','.join(node.client_url for node in cluster)}",
-            *(f"--etcd-{kind}file={path}" for kind, path in tls.items()),
+            *(f"{flag}={value}" for flag, value in store.items()),
             f"--token-auth-file={folder}/tokens.csv", "--authorization-mode=AlwaysAllow",
             "--service-account-issuer=https://keyway.test", f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.0.0.0/24",

@@ -21,6 +21,7 @@ from harness import network, paths
 GO_SOURCES = paths.ROOT / "tests" / "compat" / "go"
 DIFFERENTIAL_SOURCES = paths.ROOT / "tests" / "compat" / "differential"
 FAULT_LOAD_SOURCES = paths.ROOT / "tests" / "compat" / "fault_load"
+INFORMER_SOURCES = paths.ROOT / "tests" / "compat" / "informer"
 OLD_GO_SOURCES = paths.ROOT / "tests" / "compat" / "go_old"
 ETCD_3_5_SOURCES = paths.ROOT / "tests" / "compat" / "etcd_3_5"
 ETCD_3_5_16_SOURCES = paths.ROOT / "tests" / "compat" / "etcd_3_5_16"
@@ -193,6 +194,11 @@ def go_tour():
 @functools.cache
 def go_fault_load():
     return go_build("fault-load", ".", FAULT_LOAD_SOURCES)
+
+
+@functools.cache
+def informer():
+    return go_build("informer", ".", INFORMER_SOURCES)
 
 
 @functools.cache
