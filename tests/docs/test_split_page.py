@@ -121,7 +121,7 @@ class Operator:
 
     def compare_and_start(self, restore_output: str) -> None:
         line, revision = re.findall(r"(Keys: .* at revision (\d+)\n)", restore_output)[0]
-        assert self.follow("keywayctl prefix checksum", {"--rev 431": f"--rev {revision}"}) == line
+        assert self.follow("keywayctl prefix checksum", {"--rev 219": f"--rev {revision}"}) == line
         self.follow(EACH_HOST + "ssh root@$host systemctl start")
         self.repeat(self.page.take(f"({ON_TARGET}"))
 
@@ -275,12 +275,12 @@ def check_forgotten_server(operator: Operator, forgotten: ControlPlane, moved: C
     owner = create_pod(moved, "new")
     create_dependent(moved, "of-new-pod", owner)
     log = forgotten.folder / "kube-controller-manager.log"
-    wait_until(
-        "the garbage collector fails to read the owner",
-        lambda: re.search(f"{owner['uid']}.*{REFUSAL}", log.read_text()),
-        WAIT_S,
-        0.2,
-    )
+
+    def has_collector_failed() -> bool:
+        assert "of-new-pod" in list_versions(moved, MAPS), "a live object was collected"
+        return re.search(f"{owner['uid']}.*{REFUSAL}", log.read_text()) is not None
+
+    wait_until("the garbage collector fails to read the owner", has_collector_failed, WAIT_S, 0.2)
     for method, path, body in (
         ("POST", PODS, {"metadata": {"name": "forgotten"}, "spec": POD_SPEC}),
         ("PATCH", f"{PODS}/old", {"metadata": {"labels": {"forgotten": "yes"}}}),
@@ -444,7 +444,12 @@ def test_the_pods_move_from_etcd(
     for key in (b"/registry/pods/default/a", b"/registry/pods/zone/z", b"/registry/podtemplates/default/a"):
         etcd.client.put(key, b"object")
     pods = list(etcd.client.prefix(PREFIX.encode()))
-    variables = {"ENDPOINTS": etcd.client_url, "CACERT": files.ca, "CERT": files.own.cert, "KEY": files.own.key}
+    variables = {
+        "ENDPOINTS": etcd.client_url,
+        "CACERT": files.ca,
+        "CERT": files.own.cert,
+        "KEY": files.own.key,
+    }
     login = "export " + " ".join(f"KEYWAYCTL_{name}={value}" for name, value in variables.items())
     operator = make_operator(Setup(tmp_path), login)
     operator.prepare_target(str(files.ca))
