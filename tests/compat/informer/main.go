@@ -13,9 +13,10 @@ import (
 	"os"
 	"sync"
 
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/fields"
-	clientv1 "k8s.io/client-go/kubernetes/typed/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/clientcmd"
 )
@@ -34,7 +35,12 @@ func check(err error) {
 func main() {
 	config, err := clientcmd.BuildConfigFromFlags("", os.Args[1])
 	check(err)
-	client := clientv1.NewForConfigOrDie(config).RESTClient()
+	// Unlike the typed client, this one does not need every API group to be compiled.
+	resource := schema.GroupVersionResource{Version: "v1", Resource: "pods"}
+	pods := metadata.NewForConfigOrDie(config).Resource(resource).Namespace("default")
+	list := func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
+		return pods.List(ctx, options)
+	}
 
 	var mutex sync.Mutex
 	deleted := []string{}
@@ -46,8 +52,8 @@ func main() {
 		deleted = append(deleted, key)
 	}
 	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{
-		ListerWatcher: cache.NewListWatchFromClient(client, "pods", "default", fields.Everything()),
-		ObjectType:    &corev1.Pod{},
+		ListerWatcher: &cache.ListWatch{ListWithContextFunc: list, WatchFuncWithContext: pods.Watch},
+		ObjectType:    &metav1.PartialObjectMetadata{},
 		Handler:       cache.ResourceEventHandlerFuncs{DeleteFunc: noteDeletion},
 	})
 	go informer.RunWithContext(context.Background())
@@ -55,7 +61,7 @@ func main() {
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		versions := map[string]string{}
 		for _, object := range store.List() {
-			pod := object.(*corev1.Pod)
+			pod := object.(*metav1.PartialObjectMetadata)
 			versions[pod.Name] = pod.ResourceVersion
 		}
 		mutex.Lock()
