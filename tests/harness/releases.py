@@ -56,7 +56,15 @@ def list_tested_releases() -> list[str]:
         for release in (RELEASE_0_2, RELEASE_BEFORE_SITES)
         if os.environ.get(f"KEYWAY_RELEASE_{release.upper()}") or os.environ.get("KEYWAY_ALL_RELEASES")
     ]
-    return [RELEASE_0_7, RELEASE_0_6, RELEASE_0_5, RELEASE_0_4, RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
+    return [
+        RELEASE_0_7,
+        RELEASE_0_6,
+        RELEASE_0_5,
+        RELEASE_0_4,
+        RELEASE_0_1,
+        RELEASE_BEFORE_SETTINGS,
+        *optional,
+    ]
 
 
 def build_release(commit: str = RELEASE_0_1, *more_targets: str) -> pathlib.Path:

@@ -137,3 +137,9 @@ def list_members(client: Client) -> list[str]:
 
 def list_limits(node: KeywayNode) -> str:
     return str(run_ctl(node, "limit", "list", "-w", "simple").stdout)
+
+
+def list_closed_prefixes(node: KeywayNode) -> list[dict[str, Any]]:
+    """Leaves out the refused clients, which are not stored."""
+    rules = json.loads(run_ctl(node, "prefix", "list", "-w", "json").stdout)["prefixes"]
+    return [{field: rule[field] for field in ("prefix", "state", "revision", "keys")} for rule in rules]

@@ -15,6 +15,7 @@ from harness.recovery import read_history
 from harness.stored_data import (
     FIXTURES,
     hash_contents,
+    list_closed_prefixes,
     list_limits,
     list_members,
     open_stored,
@@ -38,6 +39,12 @@ def assert_holds(node, record):
     assert read_settings(node.endpoint) == record.get("settings", {})
     if "limits" in record:
         assert list_limits(node) == record["limits"]
+    if "closed_prefixes" in record:
+        assert list_closed_prefixes(node) == record["closed_prefixes"]
+        for key in (b"closed/key", b"purged/key"):
+            with pytest.raises(grpc.RpcError, match="prefix is closed"):
+                node.client.put(key, b"2")
+        assert node.client.get(b"reopened/key").kvs[0].value == b"1"
     with pytest.raises(grpc.RpcError, match="has been compacted"):
         node.client.KV.Range(rpc.RangeRequest(key=b"last", revision=record["compact_revision"] - 1))
 

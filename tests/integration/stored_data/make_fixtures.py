@@ -22,8 +22,16 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
 
 from harness.client import Client, grpc, rpc  # noqa: E402
 from harness.cluster import wait_until  # noqa: E402
+from harness.console_api import send  # noqa: E402
 from harness.recovery import read_history  # noqa: E402
-from harness.stored_data import FIXTURES, StoredCluster, hash_contents, list_limits, list_members  # noqa: E402
+from harness.stored_data import (  # noqa: E402
+    FIXTURES,
+    StoredCluster,
+    hash_contents,
+    list_closed_prefixes,
+    list_limits,
+    list_members,
+)
 
 COMPACT_REVISION = 290
 
@@ -93,6 +101,22 @@ def use_cluster_version_6(cluster: StoredCluster, node: Any) -> dict[str, str]:
     return {"limits.request_bytes_max": "5MiB"}
 
 
+def close_prefixes(cluster: StoredCluster, node: Any) -> None:
+    """Closes three prefixes. All members must be running, because the command waits for them."""
+    prefixes = ("closed/", "purged/", "reopened/")
+    for prefix in prefixes:
+        node.client.put(f"{prefix}key".encode(), b"1")
+    keywayctl = cluster.options["program"].with_name("keywayctl")
+    subprocess.run([keywayctl, f"--endpoints={node.endpoint}", "prefix", "close", *prefixes], check=True)
+
+
+def purge_and_reopen(node: Any) -> dict[str, Any]:
+    """Returns the remaining rules. Unlike the commands, these requests wait for no stopped member."""
+    for action, prefix in (("purge", b"purged/"), ("reopen", b"reopened/")):
+        assert send(node.endpoint, f"/v3/keyway/prefixes/{action}", {"prefix": prefix}).status == 200
+    return {"closed_prefixes": list_closed_prefixes(node)}
+
+
 def describe_rules(node: Any) -> dict[str, Any]:
     return {"history": read_history(node), "limits": list_limits(node)}
 
@@ -150,6 +174,9 @@ def make_data_set(cluster: StoredCluster, store_format: int, is_killed: bool) ->
         write_users(client)
     if store_format >= 5:
         write_early_settings(cluster, leader.endpoint)
+    has_closed_prefixes = cluster.options["cluster_version"] >= 8
+    if has_closed_prefixes:
+        close_prefixes(cluster, leader)
     if is_killed and followers and leader.storage == "rocksdb":
         followers.pop().kill()  # It will need a snapshot.
     write_early(client)
@@ -164,6 +191,10 @@ def make_data_set(cluster: StoredCluster, store_format: int, is_killed: bool) ->
         settings |= use_cluster_version_6(cluster, leader)
         rules = describe_rules(leader)
     write_late(client)
+    if has_closed_prefixes:
+        # The compaction writes the store. Once that has ended, only the log holds the next second's writes.
+        wait_until("the compaction", lambda: client.hash_kv(0).compact_revision == COMPACT_REVISION)
+        rules |= purge_and_reopen(leader)
     record = {**describe(client, store_format), "settings": settings, **rules}
     if not is_killed:
         record["hash_kv"] = client.hash_kv(record["revision"]).hash if store_format >= 2 else None
@@ -206,10 +237,14 @@ def make_backups(
     write_early(node.client)
     if store_format >= 5:
         write_early_settings(cluster, node.endpoint)
+    has_closed_prefixes = cluster.options["cluster_version"] >= 8
+    if has_closed_prefixes:
+        close_prefixes(cluster, node)
     subprocess.run([*save, str(files["full.db"])], check=True)
+    prefix_rules = purge_and_reopen(node) if has_closed_prefixes else {}
     settings = use_cluster_version_6(cluster, node) if has_history else {}
     write_late(node.client)
-    record = describe(node.client, 2) | (describe_rules(node) if has_history else {})
+    record = describe(node.client, 2) | (describe_rules(node) if has_history else {}) | prefix_rules
     record["settings"] = settings | (write_late_settings(cluster, node.endpoint) if store_format >= 5 else {})
     record["hash_kv"] = node.client.hash_kv(record["revision"]).hash
     subprocess.run([*save, str(files["next.inc"]), "--base", str(files["full.db"])], check=True)
