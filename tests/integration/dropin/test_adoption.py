@@ -21,7 +21,7 @@ from harness.adoption import (
 )
 from harness.backups import everything, hash_at, put_all
 from harness.client import grpc, rpc
-from harness.cluster import WAIT_S, add_member, free_port, promote_member, wait_settled, wait_until
+from harness.cluster import WAIT_S, add_member, free_port, wait_settled, wait_until
 from harness.console_api import send
 from harness.control_plane import on_keyway_by_itself  # noqa: F401
 from harness.ctl import ctl, make_connection_flags, run_keywayctl
@@ -405,8 +405,13 @@ def test_the_membership_changes_while_a_member_waits(make_etcd):
     a, b, c = cluster
     a.stop()
     wait_for_line(start_keyway(a), "adoption_waiting")
-    voter = promote_member(add_member(cluster, "d", via=b).start(), b)
-    learner = add_member(cluster, "e", via=b).start()
+    # The waiting member runs but does not serve, so only the others can settle.
+    voter = add_member(cluster, "d", via=b).launch()
+    wait_settled([b, c, voter])
+    promotion = rpc.MemberPromoteRequest(ID=voter.member_id)
+    wait_until("d is promoted", lambda: b.client.Cluster.MemberPromote(promotion))
+    learner = add_member(cluster, "e", via=b).launch()
+    wait_settled([b, c, voter, learner])
     revision = put_key(voter, b"key")
     members = read_members(b)
     for node in (a, b, c):
