@@ -44,7 +44,7 @@ class Operator:
 
     def __init__(self, source: Setup, login: str, prefix: str) -> None:
         self.source, self.admin, self.folder, self.prefix = source, source.admin, source.folder, prefix
-        assert re.fullmatch(r"[\w./-]+", str(self.folder)), "the page's `rm` gets this path without quotes"
+        assert re.fullmatch(r"[\w./-]+", str(self.folder)), "the page's `find` gets this path without quotes"
         self.admin.loaded = f"{login}\n"
         self.hosts = [Host(str(n), f"127.0.0.{n}", self.admin.host(n), {}) for n in (4, 5, 6)]
         self.outputs = {" ".join(step.command.split()): step.output for step in read_steps(PAGE)}
