@@ -6,6 +6,7 @@ import re
 import subprocess
 
 import pytest
+from upstream.results import label_commit
 
 from harness import paths
 from runner import release_changes
@@ -282,3 +283,11 @@ def test_a_change_of_the_manual_outdates_only_the_steps_that_use_it(check, tmp_p
 @pytest.mark.parametrize("flags", ["ik", "-i", "-n", "--dry-run"])
 def test_make_cannot_ignore_a_failure(check, flags):
     assert not check.run(["sim"], {**PLAIN, "MAKEFLAGS": f"{flags} -- FAIL=1"})
+
+
+def test_the_upstream_records_count_only_edited_sources_as_dirty(check, tmp_path):
+    head = release_changes.run_git(tmp_path, "rev-parse", "--short=12", "HEAD")
+    assert check.run(["sim"], PLAIN)
+    assert label_commit(f"{head}-dirty", tmp_path) == head[:8]
+    append(tmp_path, "lib/CMakeLists.txt")
+    assert label_commit(f"{head}-dirty", tmp_path) == f"{head[:8]}-dirty"

@@ -16,8 +16,7 @@ from upstream.suite import COMPATIBILITY_PAGE, Suite, list_problems, run_suite
 
 def read_server_commit() -> str:
     version = subprocess.check_output([paths.KEYWAYD, "--version"], text=True)
-    commit: str = re.findall(r"^commit (\S+)", version, re.M)[0]
-    return commit[:8] + ("-dirty" if commit.endswith("-dirty") else "")
+    return results.label_commit(re.findall(r"^commit (\S+)", version, re.M)[0], paths.ROOT)
 
 
 def check_suite(suite: Suite, tests: list[str]) -> bool:
