@@ -3,6 +3,9 @@
 
 import re
 import subprocess
+from pathlib import Path
+
+from runner import release_changes
 
 from harness import paths
 
@@ -17,6 +20,17 @@ def parse_build_label(version_output: str) -> str:
     if not release or not commit:
         raise ValueError(f"keywayd --version names no release or no commit: {version_output!r}")
     return f"Keyway {release[1]} (commit {commit[1]})"
+
+
+def ignore_result_edits(text: str, root: Path) -> str:
+    """Removes "-dirty" from the commit in a text, unless the sources differ from that commit.
+
+    The release check rewrites its results before it builds the server, and git counts those edits too.
+    """
+    match = re.search(r"([0-9a-f]{8,})-dirty", text)
+    if not match or release_changes.has_changed(root, match[1], release_changes.SOURCES):
+        return text
+    return text.replace(match[0], match[1])
 
 
 def read_build_label() -> str:

@@ -6,9 +6,9 @@ import re
 import subprocess
 
 import pytest
-from upstream.results import label_commit
 
 from harness import paths
+from harness.build_label import ignore_result_edits
 from runner import release_changes
 from runner.release_check import MARKER, STEPS, ReleaseCheck, UncommittedChangesError, list_settings
 from runner.report import Report
@@ -285,9 +285,9 @@ def test_make_cannot_ignore_a_failure(check, flags):
     assert not check.run(["sim"], {**PLAIN, "MAKEFLAGS": f"{flags} -- FAIL=1"})
 
 
-def test_the_upstream_records_count_only_edited_sources_as_dirty(check, tmp_path):
+def test_published_results_count_only_edited_sources_as_dirty(check, tmp_path):
     head = release_changes.run_git(tmp_path, "rev-parse", "--short=12", "HEAD")
     assert check.run(["sim"], PLAIN)
-    assert label_commit(f"{head}-dirty", tmp_path) == head[:8]
+    assert ignore_result_edits(f"(commit {head}-dirty)", tmp_path) == f"(commit {head})"
     append(tmp_path, "lib/CMakeLists.txt")
-    assert label_commit(f"{head}-dirty", tmp_path) == f"{head[:8]}-dirty"
+    assert ignore_result_edits(f"(commit {head}-dirty)", tmp_path) == f"(commit {head}-dirty)"

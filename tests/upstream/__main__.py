@@ -9,6 +9,7 @@ import subprocess
 import sys
 
 from harness import paths
+from harness.build_label import ignore_result_edits
 from upstream import results
 from upstream.catalog import SUITES
 from upstream.suite import COMPATIBILITY_PAGE, Suite, list_problems, run_suite
@@ -16,7 +17,8 @@ from upstream.suite import COMPATIBILITY_PAGE, Suite, list_problems, run_suite
 
 def read_server_commit() -> str:
     version = subprocess.check_output([paths.KEYWAYD, "--version"], text=True)
-    return results.label_commit(re.findall(r"^commit (\S+)", version, re.M)[0], paths.ROOT)
+    commit: str = re.findall(r"^commit (\S+)", ignore_result_edits(version, paths.ROOT), re.M)[0]
+    return commit[:8] + ("-dirty" if commit.endswith("-dirty") else "")
 
 
 def check_suite(suite: Suite, tests: list[str]) -> bool:

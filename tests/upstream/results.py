@@ -6,8 +6,6 @@ import json
 from collections.abc import Iterable
 from pathlib import Path
 
-from runner import release_changes
-
 from harness import paths
 from upstream.suite import Result
 
@@ -20,16 +18,6 @@ BEGIN, END = "<!-- upstream results: begin -->\n", "<!-- upstream results: end -
 class Record:
     commit: str  # The commit that the tested server reports.
     result: Result
-
-
-def label_commit(reported: str, root: Path) -> str:
-    """Shortens the commit that the server reports.
-
-    The release check rewrites its results before it builds the server. Those edits alone do not count as "-dirty".
-    """
-    commit = reported.removesuffix("-dirty")
-    is_edited = commit != reported and release_changes.has_changed(root, commit, release_changes.SOURCES)
-    return commit[:8] + ("-dirty" if is_edited else "")
 
 
 def save_record(record: Record, folder: Path = RECORDS) -> bool:

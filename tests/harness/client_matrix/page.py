@@ -2,7 +2,7 @@
 """Generates the tables of the manual's page about the client matrix."""
 
 from harness import paths
-from harness.build_label import read_build_label
+from harness.build_label import ignore_result_edits, read_build_label
 from harness.client_matrix.events import EVENTS
 from harness.client_matrix.record import Record
 from harness.client_matrix.rows import CLIENTS
@@ -63,7 +63,7 @@ def format_results(keyway: Record, etcd: Record, heading: str, events: list[str]
 
 def write_page(keyway: Record, etcd: Record) -> None:
     text = PAGE.read_text().partition(PAGE_MARKER)[0] + PAGE_MARKER
-    text += f"\nMeasured with {read_build_label()}.\n"
+    text += f"\nMeasured with {ignore_result_edits(read_build_label(), paths.ROOT)}.\n"
     for heading, is_double in (("Single faults", False), ("Double faults", True)):
         events = [name for name, event in EVENTS.items() if event.is_double_fault == is_double]
         text += format_results(keyway, etcd, heading, events)
