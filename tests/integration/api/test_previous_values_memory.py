@@ -18,6 +18,8 @@ from harness.cluster import wait_until
 
 pytestmark = [
     pytest.mark.release,
+    # Each test writes 2.4 GB. Together they would delay each other beyond TIMEOUT_S.
+    pytest.mark.xdist_group("previous_values_memory"),
     pytest.mark.usefixtures("keyway_only"),
     pytest.mark.skipif(bool(paths.SANITIZED), reason="a sanitizer takes memory of its own"),
 ]
