@@ -52,7 +52,7 @@ class FaultInjector {
       if (::testing::Test::HasFailure()) return false;
       if (progress.phase == WorkProgress::kStarting) continue;
       if (event->kind == IoEvent::kRemoved || event->kind == IoEvent::kRenamed) ++removal_count_;
-      if (durable_ >= plan_.batch_count_min && removal_count_ >= 12 && !follows_fault_) return false;
+      if (HasSeenEnough()) return false;
       if (plan_.injects_errors && MaybeInjectError(*event)) continue;
       if (plan_.crashes && MaybeCrash(*event)) return true;
     }
@@ -60,6 +60,12 @@ class FaultInjector {
     follows_fault_ = false;
     disk_.emplace(directory_);
     return true;
+  }
+
+  // A fault interrupts the running merge, so only the removals after the last fault show that merges have completed.
+  [[nodiscard]] bool HasSeenEnough() const {
+    return durable_ >= plan_.batch_count_min && removal_count_ >= removal_count_at_fault_ + 12 &&
+           !follows_fault_;
   }
 
   [[nodiscard]] std::string DescribeMoment(const IoEvent& event) const {
@@ -103,6 +109,7 @@ class FaultInjector {
     for (uint64_t* const earlier : short_write_counts_) *earlier = error == kShortWrite ? 2 : 1;
     last_error_ = error;
     ++error_count_;
+    removal_count_at_fault_ = removal_count_;
     has_failed_sync_ |= event.kind <= IoEvent::kSyncAll;
     follows_fault_ = true;
     return true;
@@ -119,6 +126,7 @@ class FaultInjector {
     Tell("fault", DescribeLoss(loss) + (", " + DescribeMoment(event)));
     process_->Kill();
     ++crash_count_;
+    removal_count_at_fault_ = removal_count_;
     last_error_ = 0;
     if (kills) {
       disk_->SyncNames();  // The unsynced bytes stay at risk in later power cuts.
@@ -218,6 +226,7 @@ class FaultInjector {
   bool follows_fault_ = false;                         // No sync has returned since the last fault.
   std::deque<std::pair<DiskImage, uint64_t>> recent_;  // Checked images, and the states that they hold.
   uint64_t image_count_ = 0, removal_count_ = 0, crash_count_ = 0, error_count_ = 0;
+  uint64_t removal_count_at_fault_ = 0;
 };
 
 }  // namespace

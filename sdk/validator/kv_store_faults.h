@@ -12,7 +12,7 @@
 namespace keyway::validator {
 
 struct FaultPlan {
-  // The run ends early once it has this many batches, and the engine has removed a dozen files.
+  // The run ends early once it has this many batches, and the engine has removed a dozen files since the last fault.
   uint64_t batch_count_min = UINT64_MAX;
   uint64_t thorough_batches = 0;  // Each batch up to this number is checked, during and after its sync.
   bool looks_for_splits = false;  // Checks only states that keep most of a batch.
