@@ -298,7 +298,7 @@ std::string BackupFile::Parse() {
 
 // Keyway reports a configurable etcd version, so etcd's storage version counts only in a file without Keyway's mark.
 std::string BackupFile::CheckFormat() const {
-  std::string_view mark, version;
+  std::string mark, version;  // The views are valid only during each call.
   Visit("meta", [&](std::string_view key, std::string_view value) {
     if (key == EtcdFile::kFormatKey) mark = value;
     if (key == "storageVersion") version = value;
