@@ -178,7 +178,9 @@ def test_replace_changes_nothing_if_a_write_fails(make_cluster, backup):
     token.write_text("the earlier token")
     before = {name: read_files(node.data_dir / name) for name in ("storage", "log")}
 
-    with_small_files = ["--ignore-signal=XFSZ", "prlimit", "--fsize=4096", paths.KEYWAYCTL]
+    # Under this limit, the host copies each plugin's segments whole, including AddressSanitizer's red zones.
+    allow_copies = f"ASAN_OPTIONS={os.environ.get('ASAN_OPTIONS', '')} replace_intrin=0"
+    with_small_files = ["--ignore-signal=XFSZ", allow_copies, "prlimit", "--fsize=4096", paths.KEYWAYCTL]
     words = ["snapshot", "restore", backup, "--replace", "--config", node.config_path]
     said = run_keywayctl(*with_small_files, *words, code=1, program="env").stderr
 
