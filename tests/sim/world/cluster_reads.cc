@@ -24,7 +24,7 @@ bool Cluster::IsResponsive(size_t slot, size_t leader) const {
 bool Cluster::HasHealthyDisks(size_t slot) const {
   const SimNode& node = *nodes_[slot];
   const uint64_t hang_ns = std::max({node.disks_hang_until_ns, node.log_hangs_until_ns,
-                                     node.reads_hang_until_ns, node.last_hung_read_ends_ns});
+                                     node.reads_hang_until_ns, node.last_hung_call_ends_ns});
   return node.slow_factor == 1 && !slows_all_ && hang_ns <= scheduler_.now_ns();
 }
 

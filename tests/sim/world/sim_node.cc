@@ -96,6 +96,7 @@ int32_t SimNode::Cross(Call call) {
 uint64_t SimNode::IoDelay(uint64_t min_ns, uint64_t max_ns) {
   uint64_t delay = random_.Between(min_ns, max_ns) * slow_factor;
   if (disks_hang_until_ns > scheduler_->now_ns()) delay += disks_hang_until_ns - scheduler_->now_ns();
+  last_hung_call_ends_ns = std::max(last_hung_call_ends_ns, disks_hang_until_ns);
   return delay;
 }
 
@@ -360,7 +361,7 @@ void SimNode::Submit(core::Lane lane, std::unique_ptr<core::Job> job) {
       read_jobs_.emplace(id, std::move(job));
       uint64_t delay_ns = IoDelay(timing.read_min_ns, timing.read_max_ns);
       if (reads_hang_until_ns > scheduler_->now_ns()) delay_ns += reads_hang_until_ns - scheduler_->now_ns();
-      last_hung_read_ends_ns = std::max(last_hung_read_ends_ns, reads_hang_until_ns);
+      last_hung_call_ends_ns = std::max(last_hung_call_ends_ns, reads_hang_until_ns);
       const bool stalls = timing.read_stall_ppm != 0 && random_.Chance(timing.read_stall_ppm);
       if (stalls) {
         delay_ns += random_.Between(50, 3000) * kMillisecond;
@@ -394,6 +395,7 @@ void SimNode::ScheduleFlush() {
   uint64_t delay_ns = IoDelay(timing.flush_min_ns, timing.flush_max_ns);
   if (log_hangs_until_ns > scheduler_->now_ns()) {
     delay_ns = std::max(delay_ns, log_hangs_until_ns - scheduler_->now_ns() + timing.flush_min_ns);
+    last_hung_call_ends_ns = std::max(last_hung_call_ends_ns, log_hangs_until_ns);
   }
   Later(delay_ns, [this] {
     log_->EndFlush();
