@@ -5,6 +5,7 @@ import contextlib
 import os
 import pty
 import subprocess
+from collections.abc import Sequence
 from typing import Any
 
 from harness import paths
@@ -14,16 +15,21 @@ TIMEOUT_S = 180 * paths.SLOWNESS
 
 
 def run_keywayctl(
-    *arguments: object, code: int | None = 0, program: object = paths.KEYWAYCTL, **options: Any
+    *arguments: object,
+    code: int | None = 0,
+    program: object = paths.KEYWAYCTL,
+    wrapper: Sequence[str] = (),
+    **options: Any,
 ) -> subprocess.CompletedProcess[Any]:
     """Runs keywayctl without a terminal, and checks its exit status unless `code` is None.
 
-    `options` are those of subprocess.run(). The input and the output are text unless they have `text=False`.
+    `wrapper` is a command that starts the program, such as prlimit. `options` are those of subprocess.run(). The input
+    and the output are text unless they have `text=False`.
     """
     defaults: dict[str, Any] = {"text": True, "timeout": TIMEOUT_S}
     if "input" not in options:
         defaults["stdin"] = subprocess.DEVNULL
-    command = [*DIE_WITH_PARENT, *map(str, (program, *arguments))]
+    command = [*DIE_WITH_PARENT, *wrapper, *map(str, (program, *arguments))]
     done = subprocess.run(command, capture_output=True, check=False, **(defaults | options))
     assert code in (None, done.returncode), (
         f"{arguments} exited with {done.returncode}: {done.stdout[-2000:]}{done.stderr}"

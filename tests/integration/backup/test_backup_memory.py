@@ -4,7 +4,6 @@
 import os
 import pathlib
 import re
-import resource
 import shutil
 from typing import Any
 
@@ -19,11 +18,8 @@ pytestmark = pytest.mark.usefixtures("keyway_only")
 
 BACKUP_MIB = 80
 LIMIT_MIB = 64
-
-
-def limit_memory() -> None:
-    if not paths.SANITIZED:  # A sanitizer's shadow memory exceeds any limit.
-        resource.setrlimit(resource.RLIMIT_DATA, (LIMIT_MIB << 20, LIMIT_MIB << 20))
+# A sanitizer's shadow memory exceeds any limit.
+LIMIT_MEMORY = [] if paths.SANITIZED else ["prlimit", f"--data={LIMIT_MIB << 20}"]
 
 
 def check_list_reads_little(folder: pathlib.Path, key: str) -> None:
@@ -70,7 +66,7 @@ def test_commands_read_a_backup_that_exceeds_their_memory(make_cluster: Any, tmp
         ["snapshot", "save", tmp_path / "next.inc", "--base", full],
         ["rewind", "small", "--from", full, "--revision", revision, "--yes"],
     ):
-        run_ctl(node, *command, key, preexec_fn=limit_memory)
+        run_ctl(node, *command, key, wrapper=LIMIT_MEMORY)
     assert run_ctl(node, "get", "small", "--print-value-only").stdout == "old\n"
 
     node.stop()
