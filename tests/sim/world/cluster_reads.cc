@@ -10,6 +10,12 @@
 #include "tests/sim/world/cluster.h"
 
 namespace keyway::sim {
+namespace {
+
+// Concurrent scans share the leader's turns, and all clients may scan the whole store at once.
+constexpr uint64_t kScannedKeysMax = 1000;
+
+}  // namespace
 
 bool Cluster::IsResponsive(size_t slot, size_t leader) const {
   const SimNode& node = *nodes_[slot];
@@ -48,7 +54,8 @@ ReadChecker::Conditions Cluster::FindReadConditions(size_t slot) const {
   }
   const size_t quorum = raft::QuorumSize(voters.size());
   return {.has_quorum = responsive >= quorum,
-          .can_resolve_announcements = responsive == voters.size() || storing >= quorum};
+          .can_resolve_announcements = responsive == voters.size() || storing >= quorum,
+          .scan_ns = kScannedKeysMax * nodes_[slot]->timing.turn_max_ns / swarm_.read_keys_per_turn};
 }
 
 void Cluster::CheckReads(size_t slot) {

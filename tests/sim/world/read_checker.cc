@@ -24,7 +24,8 @@ void ReadChecker::OnRequest(size_t slot, uint64_t id, const kw_request& request,
   if (request.kind == KW_REQ_LEASE_KEEP_ALIVE) {
     nodes_[slot].pending[id] = {now_ns, reinterpret_cast<const kw_lease_request&>(request).id};
   } else if (request.kind == KW_REQ_RANGE && (request.flags & KW_REQ_SERIALIZABLE) == 0) {
-    nodes_[slot].pending[id] = {now_ns};
+    const kw_range& range = reinterpret_cast<const kw_range_request&>(request).range;
+    nodes_[slot].pending[id] = {.since_ns = now_ns, .is_scan = range.end.len != 0};
   }
 }
 
@@ -39,7 +40,7 @@ std::string ReadChecker::CheckTurn(size_t slot, const core::Core& core, Conditio
     const bool is_renewal = pending.lease != 0;
     if (is_renewal && NeedsCommit(core, pending.lease)) pending.since_ns = now_ns;
     const uint64_t since_ns = std::max(pending.since_ns, is_renewal ? 0 : node.resolvable_since_ns);
-    if (now_ns < since_ns + kReadWaitNsMax) continue;
+    if (now_ns < since_ns + kReadWaitNsMax + (pending.is_scan ? conditions.scan_ns : 0)) continue;
     return "node " + std::to_string(slot + 1) + " leads a responsive quorum, but a " +
            (is_renewal ? "renewal" : "read") + " has waited for " +
            std::to_string((now_ns - pending.since_ns) / kMillisecond) + " ms";

@@ -24,6 +24,8 @@ class ReadChecker {
     // Every voter responds, or a quorum can store entries. Otherwise, the leader cannot learn whether the missing follower
     // has acknowledged an announced write.
     bool can_resolve_announcements = false;
+    // The additional time for a read of a key range. Some seeds let the leader visit only a hundred keys a second.
+    uint64_t scan_ns = 0;
   };
 
   explicit ReadChecker(size_t slots) : nodes_(slots) {}
@@ -38,6 +40,7 @@ class ReadChecker {
   struct Pending {
     uint64_t since_ns = 0;
     int64_t lease = 0;  // It is 0 for a read.
+    bool is_scan = false;
   };
   struct Node {
     std::map<uint64_t, Pending> pending;
