@@ -113,14 +113,15 @@ void PublishedState::StartServing() {
               "promote it. Run `keywayctl cluster finalize`"}});
 }
 
+// As in etcd, a new member is ready only after its publication, because until then the leader does not count it as started.
 // A node that joined automatically is a learner only briefly. While it is not serving, its clients try another member
-// instead of failing. The wait is limited, because the leader may promote late or never.
-bool PublishedState::IsAwaitingPromotion() const {
+// instead of failing. The wait is limited, because the leader may commit or promote late or never.
+bool PublishedState::IsStillJoining() const {
   constexpr uint64_t kElectionsMax = 5;
   const CoreConfig& config = parts_.self->config;
-  return is_new_ && config.policy.start.is_auto && !config.policy.is_read_replica && state_.is_read_replica == 0 &&
-         !parts_.raft->IsVoter() &&
-         parts_.self->ticks < confirmed_tick_ + kElectionsMax * config.election_ticks;
+  if (!is_new_ || parts_.self->ticks >= confirmed_tick_ + kElectionsMax * config.election_ticks) return false;
+  return !IsPublished() || (config.policy.start.is_auto && !config.policy.is_read_replica &&
+                            state_.is_read_replica == 0 && !parts_.raft->IsVoter());
 }
 
 void PublishedState::UpdateServing() {
@@ -128,7 +129,7 @@ void PublishedState::UpdateServing() {
   if (confirmed_ != 0) {
     // The leader promotes a learner by what it has acknowledged, and a ready one is expected to qualify.
     const bool is_acknowledged = raft.IsVoter() || raft.durable_index() >= confirmed_;
-    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsAwaitingPromotion()) StartServing();
+    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsStillJoining()) StartServing();
     return;
   }
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)

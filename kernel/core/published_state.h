@@ -45,7 +45,7 @@ class PublishedState {
   void UpdateLeader();
   void UpdateServing();
   void StartServing();
-  bool IsAwaitingPromotion() const;
+  bool IsStillJoining() const;
   bool IsLearner() const;
   bool IsPublished() const;
   bool HasAwaitedData() const;

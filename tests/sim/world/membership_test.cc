@@ -159,5 +159,31 @@ TEST(Membership, AnEmptiedMemberIsToldAlthoughTheFirstHelloWasLost) {
   EXPECT_NE(cluster.failure().find("another data directory"), std::string::npos) << cluster.failure();
 }
 
+// Until its publication, the member list shows no client URLs of a new member, and the leader does not count it as started.
+TEST(Membership, ANewMemberIsPublishedBeforeItIsReady) {
+  for (const bool is_learner : {false, true}) {
+    Swarm swarm;
+    swarm.spares = 1;
+    Cluster cluster(1, swarm, false);
+    Script script(&cluster);
+    for (const size_t founder : {0, 1}) ASSERT_TRUE(cluster.StartAlone(founder));
+    ASSERT_TRUE(script.Put(0, "a", "0"));
+    if (is_learner) {
+      ASSERT_TRUE(script.AddLearner(0, SimNetwork::UrlOf(3)));
+    }
+    const size_t slot = is_learner ? 3 : 2;
+    ASSERT_TRUE(cluster.StartAlone(slot));
+    const core::Core& core = *cluster.node(slot).core();
+
+    // The limit is below that of the wait for the publication.
+    ASSERT_TRUE(cluster.RunUntil(cluster.scheduler().now_ns() + 3 * kSecond, [&] { return core.state()->serving != 0; }));
+
+    const Member* const own = core.membership().Find(core.member_id());
+    ASSERT_NE(own, nullptr);
+    EXPECT_NE(own->incarnation, 0u) << (is_learner ? "an added learner" : "a late founder");
+    EXPECT_EQ(cluster.failure(), "");
+  }
+}
+
 }  // namespace
 }  // namespace keyway::sim
