@@ -37,7 +37,10 @@ const (
 	trafficBeforeFault   = 2 * time.Second
 	trafficAfterRecovery = time.Second
 	// In a delayed round, every message between two members takes at least this time.
-	linkDelay       = 10 * time.Millisecond
+	linkDelay = 10 * time.Millisecond
+	// etcd's proxy sleeps after each read, so a message also waits for the previous one. With equal delays, busy proxies run in
+	// lockstep, and each message just misses a read. One round trip then takes as long as two on idle links.
+	linkDelayStep   = time.Millisecond
 	recoveryLimit   = 30 * time.Second
 	validationLimit = 5 * time.Minute
 )
@@ -181,11 +184,12 @@ func recordHistory(t *testing.T, plan plan, profile int) history {
 	require.NoError(t, err)
 	defer killCluster(cluster)
 	var dataDirs []string
-	for _, member := range cluster.Procs {
+	for i, member := range cluster.Procs {
 		dataDirs = append(dataDirs, member.Config().DataDirPath)
 		if plan.isDelayed {
-			member.PeerProxy().DelayRx(linkDelay, 0)
-			member.PeerProxy().DelayTx(linkDelay, 0)
+			delay := linkDelay + time.Duration(i)*linkDelayStep
+			member.PeerProxy().DelayRx(delay, 0)
+			member.PeerProxy().DelayTx(delay, 0)
 		}
 	}
 
