@@ -27,8 +27,8 @@ keyway_add_test(NAME sim_same_trace CONFIGURATIONS Slow COMMAND keyway-sim --see
 # And in two processes, whose addresses differ.
 keyway_add_test(NAME sim_same_trace_of_processes CONFIGURATIONS Slow COMMAND bash -c
   "run() { '$<TARGET_FILE:keyway-sim>' --seeds 131..136 --verbose | grep -o '^seed.* hash [0-9a-f]*'; }; a=$(run); b=$(run); test -n \"$a\" -a \"$a\" = \"$b\"")
-# A correct leader answers late in these: it scans slowly in 5421, and a disk call still hangs in 6308.
-keyway_add_test(NAME sim_late_reads COMMAND bash -c
-  "'$<TARGET_FILE:keyway-sim>' --seed 5421 && '$<TARGET_FILE:keyway-sim>' --seed 6308")
-set_tests_properties(sim_seeds sim_more_seeds sim_same_trace sim_same_trace_of_processes sim_late_reads
+# The checkers must accept frequent read errors in 1174, slow scans in 5421, and a disk call that still hangs in 6308.
+keyway_add_test(NAME sim_excused_seeds COMMAND bash -ec
+  "for seed in 1174 5421 6308; do '$<TARGET_FILE:keyway-sim>' --seed $seed; done")
+set_tests_properties(sim_seeds sim_more_seeds sim_same_trace sim_same_trace_of_processes sim_excused_seeds
   PROPERTIES LABELS sim TIMEOUT 1200)

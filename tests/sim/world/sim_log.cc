@@ -2,6 +2,7 @@
 #include "tests/sim/world/sim_log.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "kernel/raft/types.h"
 #include "plugins/log-segmented/kept.h"
@@ -163,11 +164,9 @@ LogShadow SimLog::ReadBack(const kw_hard_state& hard_state, const kw_log_bounds&
   for (uint64_t next = bounds.first; next <= bounds.last;) {
     kw_log_batch* batch = nullptr;
     // Injected errors do not stop this reader.
-    log_segmented::Status status;
-    for (int tries = 0; tries < 100; ++tries) {
-      status = real_->store.Read(next, bounds.last + 1, 1 << 20, &batch);
-      if (status.ok() || status.code == KW_DATA_LOSS) break;
-    }
+    const uint32_t read_error_ppm = std::exchange(disk_->faults.read_error_ppm, 0);
+    const log_segmented::Status status = real_->store.Read(next, bounds.last + 1, 1 << 20, &batch);
+    disk_->faults.read_error_ppm = read_error_ppm;
     if (!status.ok()) {
       violation_ = "what recovery found cannot be read: " + status.text;
       break;
