@@ -246,7 +246,7 @@ def test_a_member_joins_again_after_only_its_member_directory_was_deleted(member
         wait_until("b has the data", lambda value=value: b.values() == [value.encode()])
         for one in (b, a):
             one.run.kill()
-        a.start().wait_for("recovered").kill()
+        a.start().wait_for('"msg":"recovered"').kill()
         a.start("--force-new-cluster").wait_ready()
 
     assert "joins as a new member" in b.run.output()
