@@ -13,11 +13,14 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"go.etcd.io/etcd/tests/v3/robustness/model"
 )
 
 const (
+	keptSegmentSuffix = ".first-segment"
+
 	segmentHeaderBytes = 4096
 	recordBytes        = 64
 
@@ -81,8 +84,28 @@ func readPersistedRequests(dataDirs []string) (requests []model.EtcdRequest, sna
 	return requests, snapshots, nil
 }
 
-func readMemberLog(dataDir string) (*memberLog, error) {
+// keepFirstSegment links a running member's first segment beside its data directory. That segment is small, so a long round
+// can outgrow it, and the member then deletes it.
+func keepFirstSegment(dataDir string) error {
+	return os.Link(filepath.Join(dataDir, "log", "log-0000000000000001.seg"), dataDir+keptSegmentSuffix)
+}
+
+// listSegments returns the member's segments in order. The kept segment counts only if the member has deleted it.
+func listSegments(dataDir string) []string {
 	files, _ := filepath.Glob(filepath.Join(dataDir, "log", "log-*.seg"))
+	kept, err := os.Stat(dataDir + keptSegmentSuffix)
+	isKept := func(file string) bool {
+		info, err := os.Stat(file)
+		return err == nil && os.SameFile(info, kept)
+	}
+	if err != nil || slices.ContainsFunc(files, isKept) {
+		return files
+	}
+	return slices.Insert(files, 0, dataDir+keptSegmentSuffix)
+}
+
+func readMemberLog(dataDir string) (*memberLog, error) {
+	files := listSegments(dataDir)
 	log := &memberLog{entries: map[uint64][]byte{}}
 	for _, file := range files {
 		segment, err := os.ReadFile(file)

@@ -194,13 +194,19 @@ func recordHistory(t *testing.T, plan plan, profile int) history {
 	}
 
 	h := history{config: validate.Config{ExpectRevisionUnique: scenario.Traffic.ExpectUniqueRevision()}}
+	_, err = os.Stat(filepath.Join(dataDirs[0], "keyway.toml"))
+	// A replaced member starts another log in the same directory.
+	if h.isKeyway = err == nil; h.isKeyway && plan.fault != failpoint.MemberReplace {
+		for _, dir := range dataDirs {
+			require.NoError(t, keepFirstSegment(dir))
+		}
+	}
 	t.Cleanup(func() { saveReportOfFailure(t, lg, cluster, h) })
 	h.clients, h.faultStart = runTraffic(t, lg, cluster, scenario)
 	assert.NoError(t, client.CheckEndOfTestHashKV(t.Context(), cluster))
 	killCluster(cluster)
 
-	_, err = os.Stat(filepath.Join(dataDirs[0], "keyway.toml"))
-	if h.isKeyway = err == nil; h.isKeyway {
+	if h.isKeyway {
 		var snapshots int
 		h.persisted, snapshots, err = readPersistedRequests(dataDirs)
 		t.Logf("Installed snapshots: %d", snapshots)
