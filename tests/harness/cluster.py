@@ -325,6 +325,7 @@ class KeywayNode(Node):
         self.cluster_options = list(cluster.options.get("cluster_options", []))  # More lines of [cluster].
         self.transport_options = list(cluster.options.get("transport_options", []))  # More lines of [transport].
         self.program = cluster.options.get("program")  # None means paths.KEYWAYD.
+        self.election_ms = None  # None means the cluster's option.
         self.more_client_urls = []  # To listen at.
         self.transport = cluster.option("transport", "tcp")
         for plugin in (f"storage-{self.storage}", f"transport-{self.transport}"):
@@ -397,7 +398,7 @@ class KeywayNode(Node):
             "",
             "[raft]",
             'heartbeat_interval = "100ms"',
-            f'election_timeout = "{self.cluster.options.get("election_ms", 1000)}ms"',
+            f'election_timeout = "{self.election_ms or self.cluster.options.get("election_ms", 1000)}ms"',
             f"log_entries_kept = {self.cluster.options.get('snapshot_entries', 5000)}",
             *self.cluster.options.get("raft_options", []),
             "",
@@ -577,7 +578,12 @@ class Cluster:
         revision = wait_until(f"{running[0].name} serves reads", running[0].client.revision, timeout)
 
         def agree():
-            hashes = {node.name: node.client.hash_kv(revision).hash for node in running}
+            replies = {node.name: node.client.hash_kv(revision) for node in running}
+            # A compaction changes the hash but not the revision, and a follower can apply it later than the leader.
+            compactions = {name: reply.compact_revision for name, reply in replies.items()}
+            if len(set(compactions.values())) > 1:
+                raise ValueError(f"the compact revisions differ: {compactions}")
+            hashes = {name: reply.hash for name, reply in replies.items()}
             if len(set(hashes.values())) == 1:
                 return (hashes[running[0].name], revision)
             raise AssertionError(f"HashKV at revision {revision} differs: {hashes}")

@@ -13,7 +13,7 @@ import pytest
 
 from harness import loadgen, paths
 from harness.client import grpc, rpc
-from harness.cluster import add_member, choose_deadline, free_port, outrun, promote_member, wait_until
+from harness.cluster import WAIT_S, add_member, choose_deadline, free_port, outrun, promote_member, wait_until
 from harness.loadgen import Writers, under_way, verify
 from harness.proxy import CuttingProxy, SlowProxy
 
@@ -295,19 +295,22 @@ def test_last_of_two_serves_after_the_leader_was_removed(make_cluster, kind, sto
     if kind == "etcd":
         pytest.skip("etcd has no leader any more then")
     delay = 0.15
-    # The removal times out after 5 s and two election timeouts. A restart behind the proxies must fit into that.
     cluster = make_cluster(2, start=False, election_ms=1000 if stopwatch.is_timed else 4000)
+    leader, last = cluster
+    # The removal times out after 5 s and two of the leader's election timeouts. It waits for the restart, and then
+    # for the leader's next hello, which can take one election timeout. That leaves at least 25 s for the restart.
+    if not stopwatch.is_timed:
+        leader.election_ms = 20_000
     for node in cluster:
         node.peer_listen_port = free_port()
     proxies = [SlowProxy(node, delay) for node in cluster]
     cluster.start()
-    leader = cluster.leader()
-    last = next(node for node in cluster if node is not leader)
+    cluster.move_leader(leader)
     request = rpc.MemberRemoveRequest(ID=cluster.member_id(leader))
 
     deadline_s = choose_deadline(stopwatch, 15)
     pool = ThreadPoolExecutor(1)
-    removal = pool.submit(leader.client.Cluster.MemberRemove, request)
+    removal = pool.submit(leader.client.Cluster.MemberRemove, request, timeout=WAIT_S)
     wait_until("the commit", lambda: " member_removed " in leader.log(), interval=0.01)
     last.kill()
     last.launch()
