@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-cmake_minimum_required(VERSION 3.25)
+# The lower bound is for projects that take only the SDK. Keyway's own build requires more below.
+cmake_minimum_required(VERSION 3.25...4.4)
 project(keyway VERSION 0.8.0 LANGUAGES C CXX)
 
 # A project that adds Keyway with FetchContent or add_subdirectory() gets the SDK alone, which needs no library.
@@ -8,6 +9,15 @@ if(NOT PROJECT_IS_TOP_LEVEL)
   keyway_define_sdk("${PROJECT_SOURCE_DIR}/cmake/plugin.version"
     "${PROJECT_SOURCE_DIR}/sdk/include" "${PROJECT_SOURCE_DIR}/sdk/cpp")
   return()
+endif()
+
+cmake_minimum_required(VERSION 4.4)
+# The arm64 image is built with Debian's cross compiler, which matches the libraries in its sysroot.
+if(NOT CMAKE_CROSSCOMPILING AND (
+    (CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16) OR
+    (CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 22)))
+  message(FATAL_ERROR "Keyway needs GCC 16 or Clang 22, but ${CMAKE_CXX_COMPILER} has version "
+    "${CMAKE_CXX_COMPILER_VERSION}. Run `make clean`, and set CC and CXX to a newer compiler.")
 endif()
 
 option(KEYWAY_TESTS "Build the tests" ON)

@@ -22,6 +22,7 @@ IN_CI := $(if $(CI),ON,OFF)
 REQUIRE_ALL := $(IN_CI)
 
 # The packages of Debian 12 and 13. docs/start/install.md lists the same libraries for other systems.
+# Debian's g++ and cmake are too old for Keyway. They build earlier releases, and plugins in the tests of the SDK.
 PACKAGES_BUILD := cmake ninja-build g++ pkgconf ccache git \
 	libabsl-dev libtomlplusplus-dev libcli11-dev libgtest-dev libgmock-dev \
 	liblmdb-dev librocksdb-dev libnghttp2-dev libssl-dev libcrypt-dev zlib1g-dev \
@@ -33,16 +34,13 @@ PACKAGES_TEST := python3-venv ca-certificates abigail-tools libsqlite3-dev lible
 # The tests of the Helm chart run real pods. Debian's containerd would replace the one of Docker's repository.
 PACKAGES_PODS = containernetworking-plugins $(if $(shell command -v containerd),,containerd runc)
 # The upgrade tests build release 0.1, which uses yaml-cpp.
-PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) $(PACKAGES_PODS) libyaml-cpp-dev $(if $(shell command -v cargo),,cargo) \
-	$(if $(shell command -v npm),,nodejs npm) $(if $(shell command -v mvn),,default-jdk-headless maven) \
-	$(if $(shell command -v chromium),,chromium)
+PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) $(PACKAGES_PODS) libyaml-cpp-dev $(if $(shell command -v chromium),,chromium)
 PACKAGES_ARM64 := g++-aarch64-linux-gnu qemu-user-static python3 binutils util-linux iproute2 curl
 # The arm64 libraries of the image, which has no gRPC.
 LIBRARIES_ARM64 = $(filter-out libgrpc++-dev libgtest-dev libgmock-dev,$(filter %-dev,$(PACKAGES_BUILD)))
-PACKAGES_CLANG := clang-19
-PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-19 clang-tidy-19 clang-tidy-22 shellcheck python3-venv \
-	$(if $(shell command -v cargo-clippy),,cargo rust-clippy) $(if $(shell command -v npm),,nodejs npm)
-CLANG_SUFFIX ?= -19
+PACKAGES_CLANG := clang-22
+PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-22 clang-tidy-22 shellcheck python3-venv
+CLANG_SUFFIX ?= -22
 WITH_CLANG := -DCMAKE_C_COMPILER=clang$(CLANG_SUFFIX) -DCMAKE_CXX_COMPILER=clang++$(CLANG_SUFFIX)
 
 help:
@@ -111,6 +109,7 @@ test-archive: packages $(VENV)/.ready archive ## as root, test both archives in 
 	@$(PYTEST) archive $(ARGS)
 
 $(VENV)/.ready: tests/requirements.txt
+	@python3 -c 'import sys; sys.version_info >= (3, 15) or sys.exit("The tests need Python 3.15. Put it on the PATH as python3.")'
 	@python3 -m venv $(VENV)
 	@$(VENV)/bin/pip install --quiet --disable-pip-version-check --requirement $<
 	@touch $@
@@ -160,7 +159,7 @@ test-stress: $(TIER_TOOLS) ## repeat TIER=quick for ROUNDS=5 beside CPU and disk
 
 # The counters slow the product down as a sanitizer does, so the tests use the same wider limits.
 coverage: $(TIER_TOOLS) ## report the line and branch coverage of the unit and integration tests by folder; TIER=quick
-	$(call install,$(PACKAGES_CLANG) libclang-rt-19-dev llvm-19)
+	$(call install,$(PACKAGES_CLANG) libclang-rt-22-dev llvm-22)
 	@cmake --preset coverage $(WITH_CLANG) >/dev/null
 	@cmake --build --preset coverage --target $(TIER_TARGETS) --parallel $(JOBS)
 	@rm -rf build/coverage/{profiles,annotated}
@@ -271,7 +270,7 @@ format: ## format the new C, C++, Python and web files
 
 # $(call fuzz,mode): builds the fuzz targets and runs them in a mode of tests/fuzz/run.sh.
 define fuzz
-	$(call install,$(PACKAGES_BUILD) $(PACKAGES_CLANG) libclang-rt-19-dev xz-utils)
+	$(call install,$(PACKAGES_BUILD) $(PACKAGES_CLANG) libclang-rt-22-dev xz-utils)
 	@cmake --preset fuzz $(WITH_CLANG) >/dev/null
 	@cmake --build --preset fuzz --target fuzzers --parallel $(JOBS)
 	@tests/fuzz/run.sh build/fuzz $(1) $(ARGS)
@@ -284,7 +283,7 @@ fuzz-replay: ## run the fuzz targets once on their stored corpus
 	$(call fuzz,replay)
 
 asan: test-tools ## run the unit and integration tests under ASan and UBSan; TIER=quick or ARGS='integration/cluster/test_kill.py'
-	$(call install,libclang-rt-19-dev llvm-19)
+	$(call install,libclang-rt-22-dev llvm-22)
 	$(call sanitized,$@,$(WITH_CLANG))
 
 tsan: test-tools ## run the same tests under ThreadSanitizer, except those of transport-grpc

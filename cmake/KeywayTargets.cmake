@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # Compile options and the functions that define programs and plugins.
 
-set(CMAKE_CXX_STANDARD 20)
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_CXX_VISIBILITY_PRESET hidden)
@@ -48,10 +48,8 @@ endif()
 add_library(keyway_options INTERFACE)
 target_compile_options(keyway_options INTERFACE -Wall -Wextra -Wno-missing-field-initializers
   $<$<BOOL:${KEYWAY_WERROR}>:-Werror>)
-if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_VERSION MATCHES "^19\\.")
-  # clang 19 reports a deprecated call inside std::stable_sort of libstdc++ 12.
-  target_compile_options(keyway_options INTERFACE -Wno-deprecated-declarations)
-endif()
+# Debian's Abseil includes <ciso646>, which has a #warning since C++20.
+target_compile_options(keyway_options INTERFACE $<$<COMPILE_LANGUAGE:CXX>:-Wno-cpp>)
 if(KEYWAY_SANITIZE STREQUAL "address")
   target_compile_options(keyway_options INTERFACE -fsanitize=address,undefined -fno-sanitize-recover=undefined
     # With these gcc 12 takes no function's address for a constant, and tables of functions are checked at compile time.
@@ -68,9 +66,10 @@ endif()
 
 # For programs: a distribution has its libraries beside them. The old tag (DT_RPATH) holds for what these libraries and
 # the plugins need in turn, too, so that they are taken as their makers built them.
+# The Debian packages can be installed separately, so each has the compiler's runtime libraries in ../runtime/PROGRAM.
 function(keyway_relocatable NAME)
   target_link_options(${NAME} PRIVATE -Wl,--disable-new-dtags)
-  set_target_properties(${NAME} PROPERTIES BUILD_RPATH $ORIGIN/../lib)
+  set_target_properties(${NAME} PROPERTIES BUILD_RPATH "$ORIGIN/../lib;$ORIGIN/../runtime/${NAME}")
 endfunction()
 
 # For programs that do. A sanitizer calls the crypt_r() that it finds at the start: that of a plugin comes too late.

@@ -15,6 +15,9 @@ PT_DYNAMIC = 2
 RUN_PATHS = (15, 29)  # DT_RPATH, DT_RUNPATH
 # They belong to the dynamic linker of the system, and work with no other one.
 GLIBC = re.compile(r"(ld-linux.*|lib(c|m|dl|rt|pthread|resolv|util|anl|mvec|nss_\w+))\.so[.\d]*")
+COMPILER_RUNTIME = ("libstdc++.", "libgcc_s.")
+# The Debian package of keywayctl has the compiler's runtime libraries here, because the system's are too old.
+PACKAGED_RUNTIME = pathlib.Path(sys.argv[0]).absolute().parent / "../../../runtime/keywayctl"
 
 
 def run(*command, **options):
@@ -33,6 +36,9 @@ def isolate_environment(home, *kept):
 def needed_libraries(programs, **environment):
     """What these files need, and that in turn: name -> file of this machine; then the same of glibc."""
     found = {}
+    if PACKAGED_RUNTIME.is_dir():
+        folders = [str(PACKAGED_RUNTIME.resolve()), os.environ.get("LD_LIBRARY_PATH")]
+        environment.setdefault("LD_LIBRARY_PATH", ":".join(filter(None, folders)))
     for program in programs:
         listing = run("ldd", program, env={**os.environ, "LD_PRELOAD": "", **environment})
         if missing := re.findall(r"(\S+) => not found", listing):

@@ -44,7 +44,7 @@ def prepare_programs(source: Path, build: Path, plugins: list[str], folder: Path
     """Returns main() and one object for each program, in which only the entries are visible. `flags` are for main.c."""
     main, registration = folder / "main.o", folder / "registration.o"
     elf.run("cc", *C_FLAGS, *flags, "-c", source / "packaging/portable/main.c", "-o", main)
-    words = ["-std=c++20", "-fPIE", "-fcf-protection=full", f"-I{source}", f"-I{source}/sdk/include"]
+    words = ["-std=c++23", "-fPIE", "-fcf-protection=full", f"-I{source}", f"-I{source}/sdk/include"]
     elf.run("c++", *words, "-xc++", "-c", "-", "-o", registration, input=static.registration(source, plugins))
     objects = {name: folder / f"{name}.o" for name in PROGRAMS}
     for name, file in objects.items():

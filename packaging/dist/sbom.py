@@ -29,6 +29,7 @@ SPDX_NAMES = {
 }  # fmt: skip
 SAME_NAMES = {name.lower(): name for name in ["Apache-2.0", "MIT", "BSL-1.0", "Artistic-2.0", "CC0-1.0",
                                               *SPDX_NAMES.values()]}  # fmt: skip
+GCC_LICENSE = "GPL-3.0-or-later WITH GCC-exception-3.1"
 
 
 def ask_dpkg(*words):
@@ -142,6 +143,10 @@ def write(root, about, plugins, libraries, crates, time):
         copy_common_licences(text, licences)
         purl = {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl",
                 "referenceLocator": f"pkg:deb/debian/{package}@{version}"}  # fmt: skip
+        if package == "gcc":  # The compiler is newer than Debian's, so no Debian package owns its runtime libraries.
+            purl["referenceLocator"] = f"pkg:generic/gcc@{version}"
+            add(package, version, GCC_LICENSE, "Organization: Free Software Foundation", externalRefs=[purl])
+            continue
         licence = licence_of(package, text, extracted) if text else "NOASSERTION"
         add(package, version, licence, "Organization: Debian", externalRefs=[purl])
     for name, path in libraries.items():

@@ -46,7 +46,7 @@ def archive_of(library):
 def find_libraries(build, files):
     """Returns the libraries that these files need, as archives where possible. The compiler adds its own."""
     needed, _ = elf.needed_libraries(build / file for file in files)
-    return [archive_of(path) for name, path in needed.items() if not name.startswith(("libstdc++.", "libgcc_s."))]
+    return [archive_of(path) for name, path in needed.items() if not name.startswith(elf.COMPILER_RUNTIME)]
 
 
 def find_runtime_archives(compiler):
@@ -66,7 +66,7 @@ def link(source, build, program, plugins, target):
     words[after - 1 : after] = [target.absolute(), *archives, "-static-libstdc++", "-static-libgcc"]
     if plugins:  # The file that tells the kernel of them comes from here.
         words = [word for word in words if "/keywayd.dir/" not in str(word)]
-        words[1:1] = ["-std=c++20", f"-I{source}", f"-I{source}/sdk/include", *"-x c++ - -x none".split()]
+        words[1:1] = ["-std=c++23", f"-I{source}", f"-I{source}/sdk/include", *"-x c++ - -x none".split()]
     elf.run(*words, cwd=build, input=registration(source, plugins))
     return {path.name: path for path in [*outer, *find_runtime_archives(words[0])] if path.suffix == ".a"}
 

@@ -23,7 +23,7 @@ import crates
 import lock
 import portable
 import static
-from elf import drop_run_path, find_loaded, glibc_of, isolate_environment, needed_libraries, run
+from elf import COMPILER_RUNTIME, drop_run_path, find_loaded, glibc_of, isolate_environment, needed_libraries, run
 from spec import Refused
 
 # Where keywayctl is, which runs PREFIX/share/keyway/dist/build.py; in a build that is a link to the sources.
@@ -238,7 +238,7 @@ def compose(spec, root):
     libraries, _ = needed_libraries([*root.glob("bin/*"), *originals, *loaded.values()])
     libraries |= loaded
     for name, path in libraries.items():
-        copy(path, root / "lib" / name)
+        copy(path, root / "lib" / name, strip=name.startswith(COMPILER_RUNTIME))
         drop_run_path(root / "lib" / name)
     copy(spec.path(spec.dist.config), root / "etc/keyway/keyway.toml")
     copy(spec.file, root / "share/keyway/dist.toml")

@@ -31,6 +31,7 @@ target_include_directories(keyway-plugin-test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(keyway-plugin-test PRIVATE keyway_options keyway_sdk GTest::gtest CLI11::CLI11
   nlohmann_json::nlohmann_json OpenSSL::Crypto Threads::Threads ${CMAKE_DL_LIBS})
 keyway_loads_plugins(keyway-plugin-test)
+keyway_relocatable(keyway-plugin-test)
 # What plugins call of this program instead of the C library: io_hooks.cc.
 foreach(function fsync fdatasync msync sync syncfs write writev pwrite pwrite64 pwritev pwritev64 read pread pread64
     pwritev2 pwritev64v2 ftruncate ftruncate64 truncate truncate64 fallocate fallocate64 posix_fallocate posix_fallocate64

@@ -26,9 +26,11 @@ def faults_of(path):
         yield "carries a library path of the build"
     if ".note.keyway" not in run("readelf", "-S", "-W", path):
         yield "has no manifest"
-    id_text = re.search(rb"id=([^;]+);", pathlib.Path(path).read_bytes())
-    if id_text and id_text.group(1).decode() != pathlib.Path(path).stem:
-        yield f"has the id {id_text.group(1).decode()}, not the name of its file"
+    id_text = re.search(r"\bid=([^;]+);", run("readelf", "--string-dump=.note.keyway", path))
+    if not id_text:
+        yield "has no id in its manifest"
+    elif id_text.group(1) != pathlib.Path(path).stem:
+        yield f"has the id {id_text.group(1)}, not the name of its file"
 
 
 def main():

@@ -25,7 +25,7 @@ def errors_with_one_more(header, folder, end, source):
         changed.parent.mkdir(parents=True)
         changed.write_text(text.replace(end, f"  kForgotten,\n{end}"))
         includes = [f"-I{path}" for path in (overlay, ROOT, ROOT / "sdk/include", ROOT / "sdk/cpp", ROOT / "lib/release")]
-        command = [COMPILER, "-std=c++20", "-fsyntax-only", *includes, ROOT / source]
+        command = [COMPILER, "-std=c++23", "-fsyntax-only", *includes, ROOT / source]
         return subprocess.run(command, capture_output=True, text=True).stderr
 
 

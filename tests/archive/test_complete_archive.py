@@ -81,7 +81,7 @@ def test_the_distribution_runs_on_glibc_alone_with_only_its_own_plugins(root, tm
 def test_the_distribution_has_the_licenses_of_the_libraries_in_its_programs(root):
     share = root.home / DISTRIBUTION / "share/keyway"
     listed = {package["name"] for package in json.loads((share / "sbom.spdx.json").read_text())["packages"]}
-    for name in ("librocksdb-dev", "libgrpc-dev", "libssl-dev", "libcrypt-dev", "libstdc++-12-dev"):
+    for name in ("librocksdb-dev", "libgrpc-dev", "libssl-dev", "libcrypt-dev", "gcc"):
         assert name in listed and "copyright" in (share / "licenses" / name).read_text().lower()
     assert (share / "licenses/common-licenses/LGPL-2.1").exists()
     plugins = tomllib.loads((share / "dist.lock").read_text())["plugin"]

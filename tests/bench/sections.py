@@ -55,7 +55,7 @@ class Section:
             )
         return rows
 
-    def remove_rows(self, line_numbers: set[int]) -> "Section":
+    def remove_rows(self, line_numbers: set[int]) -> Section:
         text = "".join(f"{line}\n" for number, line in enumerate(self.lines) if number not in line_numbers)
         return Section(re.sub(r"(?m)^\|.*\n\|[-:| ]+\n\n", "", text).splitlines())  # Drops emptied tables.
 

@@ -255,7 +255,7 @@ def http_status(port, path, context=None, host="127.0.0.1", body=None):
     try:
         connection.request("POST" if body else "GET", path, body, {"Host": host})
         return connection.getresponse().status
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         connection.close()

@@ -29,7 +29,7 @@ def hide(message):
         elif field.name in HIDDEN or field.name in ("lease", "ID") and field.type == field.TYPE_INT64:
             setattr(message, field.name, 1 if value else 0)
         elif field.type == field.TYPE_MESSAGE:
-            for item in value if field.label == field.LABEL_REPEATED else [value]:
+            for item in value if field.is_repeated else [value]:
                 hide(item)
 
 

@@ -41,7 +41,7 @@ def wait_for_reload(admin, change):
 
     before = counts()
     change()
-    wait_until("the files are loaded", lambda: all(map(int.__gt__, counts(), before)))
+    wait_until("the files are loaded", lambda: all(map(int.__gt__, counts(), before, strict=True)))
 
 
 def test_six_commands_start_a_cluster_with_tls_and_users(admin):

@@ -28,7 +28,7 @@ class Background:
                 [*DIE_WITH_PARENT, *command], stdin=subprocess.DEVNULL, stdout=out, stderr=err
             )
 
-    def __enter__(self) -> "Background":
+    def __enter__(self) -> Background:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -19,7 +19,7 @@ from harness.relay import Relay
 
 
 class LinkedKeywayNode(KeywayNode):
-    cluster: "FaultyCluster"
+    cluster: FaultyCluster
 
     @property
     def peer_url(self) -> str:
@@ -31,7 +31,7 @@ class LinkedKeywayNode(KeywayNode):
 
 
 class LinkedEtcdNode(EtcdNode):
-    cluster: "FaultyCluster"
+    cluster: FaultyCluster
 
     @property
     def peer_url(self) -> str:
@@ -136,7 +136,7 @@ class GoLoad:
         )
         assert self.process.stdout.readline() == "ready\n"
 
-    def __enter__(self) -> "GoLoad":
+    def __enter__(self) -> GoLoad:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -40,7 +40,7 @@ class Launched:
     def output(self) -> str:
         return self.log.read_text(errors="replace")
 
-    def wait_for(self, text: str) -> "Launched":
+    def wait_for(self, text: str) -> Launched:
         def has_text() -> bool:
             code = self.process.poll()
             if text in self.output():
@@ -52,7 +52,7 @@ class Launched:
         wait_until(f"{self.log.name} has {text!r}", has_text)
         return self
 
-    def wait_ready(self) -> "Launched":
+    def wait_ready(self) -> Launched:
         return self.wait_for("ready to serve client requests")
 
     def wait_exit(self) -> int:

@@ -140,7 +140,7 @@ class Relay:
             try:
                 # poll() and epoll() would round the timeout up to a millisecond.
                 readable = select.select(watched, [], [], max(0, deadline - time.monotonic()))[0]
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 if heals == self._heals:
                     raise
 

@@ -110,6 +110,9 @@ def _extract(commit: str, source: pathlib.Path) -> None:
 def _compile(source: pathlib.Path, build: pathlib.Path, targets: list[str]) -> None:
     configure = ["cmake", "-S", str(source), "-B", str(build), "-G", "Ninja"]
     configure += ["-DKEYWAY_TESTS=OFF", "-DKEYWAY_WERROR=OFF", "-DCMAKE_BUILD_TYPE=Quick"]
+    # These commits were released with Debian's compiler, so the tests run them as their users do.
+    if pathlib.Path("/usr/bin/g++").exists():
+        configure += ["-DCMAKE_C_COMPILER=/usr/bin/gcc", "-DCMAKE_CXX_COMPILER=/usr/bin/g++"]
     # The path stays out of the objects and of ccache's keys, so that all clones on a machine share one cache.
     flags = f"-Og -DNDEBUG {shlex.quote(f'-fmacro-prefix-map={source}/=')}"
     environment = {**os.environ, "CCACHE_BASEDIR": str(source.parent), "CCACHE_NOHASHDIR": "1"}

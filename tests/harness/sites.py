@@ -23,7 +23,7 @@ from harness.relay import Relay
 
 
 class SiteNode(KeywayNode):
-    cluster: "TwoSites"
+    cluster: TwoSites
     site = ""
     lists_standbys = True  # False gives the file that release 0.7 wrote.
 
@@ -78,7 +78,7 @@ class TwoSites(Cluster):
         self.link.add_route(self.sockets / f"{name}.relay", self.sockets / name)
         return node
 
-    def start(self) -> "TwoSites":
+    def start(self) -> TwoSites:
         super().start()
         self.wait_for_primary("east")
         return self

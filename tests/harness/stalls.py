@@ -44,7 +44,7 @@ class StallMeter:
         self._is_closed = threading.Event()
         self._thread = threading.Thread(target=self._sample, daemon=True)
 
-    def __enter__(self) -> "StallMeter":
+    def __enter__(self) -> StallMeter:
         self._thread.start()
         return self
 

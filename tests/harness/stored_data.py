@@ -21,9 +21,9 @@ PEER_PORT = 19380
 class StoredNode(KeywayNode):
     """A node with a configuration that every release accepts."""
 
-    cluster: "StoredCluster"
+    cluster: StoredCluster
 
-    def __init__(self, cluster: "StoredCluster", name: str) -> None:
+    def __init__(self, cluster: StoredCluster, name: str) -> None:
         super().__init__(cluster, name)
         self.peer_port = PEER_PORT
 

@@ -72,7 +72,7 @@ def take_frames(buffer: bytearray) -> Iterator[tuple[int, int, int, bytes]]:
 
 
 class ProxiedConnection:
-    def __init__(self, suspension: "Suspension", node: Any, command_end: socket.socket) -> None:
+    def __init__(self, suspension: Suspension, node: Any, command_end: socket.socket) -> None:
         self.suspension, self.node, self.command_end = suspension, node, command_end
         self.member_end = socket.create_connection(("127.0.0.1", node.client_port))
         self.ended_streams: set[int] = set()
@@ -137,7 +137,7 @@ class Suspension:
         self.has_request_ended: Callable[[], bool] | None = None
         self.has_member_seen_headers = False
 
-    def __enter__(self) -> "Suspension":
+    def __enter__(self) -> Suspension:
         return self
 
     def __exit__(self, *_: object) -> None:

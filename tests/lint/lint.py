@@ -24,9 +24,8 @@ from harness import paths, peers  # noqa: E402
 
 WORK = ROOT / "build" / "lint"
 NODE_TOOLS = WORK / "node"
-CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
-# Version 22 does not run its checks on system headers, which halves the time. Not every system has it.
-CLANG_TIDY = shutil.which("clang-tidy-22") or f"clang-tidy{CLANG_VERSION}"
+CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-22")
+CLANG_TIDY = f"clang-tidy{CLANG_VERSION}"
 # Python below tests/ counts as test code, which needs no type annotations, except for these tools.
 TOOLS_IN_TESTS = ("tests/lint/", "tests/bench/", "tests/runner/", "tests/upstream/")
 INCLUDE_FOLDERS = [
@@ -141,7 +140,7 @@ def run_clang_tidy(files: list[Path]) -> str:
     def check_batch(batch: list[Path]) -> str:
         others = [f"--extra-arg=-include{file}" for file in batch[1:]]
         # A C file that is in no target would borrow a C++ command.
-        own_flags = ["--", "-std=gnu11"] if batch[0].suffix == ".c" else []
+        own_flags = ["--", "-std=gnu23"] if batch[0].suffix == ".c" else []
         findings = collect_findings([*command, *others, batch[0], *own_flags])
         if others and "[clang-diagnostic-error]" in findings:  # The files may define the same names.
             return check_batch(batch[::2]) + check_batch(batch[1::2])
@@ -206,7 +205,7 @@ def run_clippy(files: list[Path]) -> str:
                     findings += message["rendered"]
             if done.returncode != 0:
                 findings += done.stderr
-            compiled = "".join(rule.read_text() for rule in target.glob("debug/deps/*.d"))
+            compiled = "".join(rule.read_text() for rule in target.rglob("*.d"))
         for file in group:
             if not crate.is_dir() or str(file.relative_to(crate)) not in compiled:
                 alone = ["clippy-driver", "--edition=2021", "--crate-type=lib", "--crate-name=file"]
@@ -214,7 +213,7 @@ def run_clippy(files: list[Path]) -> str:
                     # Templates have no manifest beside them, so supply the SDK and the variables that Cargo would.
                     build = ["cargo", "build", "--lib", f"--target-dir={target}"]
                     findings += collect_findings(build, ROOT / "sdk/rust/keyway")
-                    alone += [f"--extern=keyway={target}/debug/libkeyway.rlib", f"-L{target}/debug/deps"]
+                    alone.append(f"--extern=keyway={target}/debug/libkeyway.rlib")
                     alone = ["env", "CARGO_PKG_VERSION=0.1.0", "CARGO_PKG_LICENSE=Apache-2.0", *alone]
                 findings += collect_findings([*alone, "--emit=metadata", "-Dwarnings", file], target)
     return findings

@@ -19,13 +19,13 @@ RUST = "pub fn is_blank(text: &str) -> bool {\n    text.is_empty()\n}\n"
 CASES = [
     (
         "clang-format",
-        "clang-format-19",
+        "clang-format-22",
         "new.c",
         "int Answer(void) { return 42; }\n",
         ("{ return", "{return"),
     ),
-    ("clang-tidy", "clang-tidy-19", "new.cc", "int* FindNone() { return nullptr; }\n", ("nullptr", "0")),
-    ("clang-tidy", "clang-tidy-19", "new.hpp", "inline int FindNone() { return 0; }\n", ("FindNone", "none")),
+    ("clang-tidy", "clang-tidy-22", "new.cc", "int* FindNone() { return nullptr; }\n", ("nullptr", "0")),
+    ("clang-tidy", "clang-tidy-22", "new.hpp", "inline int FindNone() { return 0; }\n", ("FindNone", "none")),
     ("ruff", "python3", "test_new.py", "import os\n\nprint(os.name)\n", ("os.name", "1")),
     ("mypy", "python3", "new.py", "COUNT: int = 1\n", ("1", '"one"')),
     ("shellcheck", "shellcheck", "new", '#!/bin/sh\nrm "$1"\n', ('"$1"', "$1")),

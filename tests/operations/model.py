@@ -33,7 +33,7 @@ class Write:
     """One transaction. A value of None is a deletion. The revision is None until a response has shown it."""
 
     number: int
-    parent: "Write | None"
+    parent: Write | None
     changes: list[tuple[bytes, bytes | None]]
     revision: int | None = None
     pairs: dict = dataclasses.field(default_factory=dict)  # Without a parent: the store after this write.

@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-LLVM_SUFFIX = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
+LLVM_SUFFIX = os.environ.get("KEYWAY_CLANG_SUFFIX", "-22")
 PRODUCT = re.compile(r"(kernel|host|plugins|tools|lib|sdk)/(?!.*(_test\.|\btests/|\btesting/))")
 
 

@@ -117,9 +117,7 @@ def read_shuffle_seed() -> int | None:
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_collection_modifyitems(
-    config: pytest.Config, items: list[pytest.Item]
-) -> Generator[None, None, None]:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None]:
     """Runs after the selection by tier, which must not count the costs of other tiers."""
     yield
     units, seed = list_units(items, read_costs()), read_shuffle_seed()
@@ -137,4 +135,4 @@ def pytest_collection_modifyitems(
     if getattr(config.option, "loadgroup", False):
         for number, unit in enumerate(units):
             for item in unit.items if len(unit.items) > 1 and not unit.is_named else ():
-                item._nodeid += f"@unit{number}"  # This is how pytest-xdist marks a group.
+                item.add_marker(pytest.mark.xdist_group(f"unit{number}"))

@@ -63,7 +63,7 @@ class Balancer:
             try:
                 connection.request("GET", "/readyz")
                 self._is_ready[node] = connection.getresponse().status == 200
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 self._is_ready[node] = False
             connection.close()
 

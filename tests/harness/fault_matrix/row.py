@@ -26,7 +26,7 @@ class Expected:
     is_exported: bool = True
 
 
-Steps = Generator[Expected, Finding, None]
+Steps = Generator[Expected, Finding]
 
 
 @dataclasses.dataclass

@@ -487,7 +487,7 @@ def test_settings_that_cannot_be_enforced_are_configuration_errors(make_cluster,
 @pytest.mark.slow
 def test_the_plugin_includes_only_the_installed_sdk():
     sources = sorted((paths.ROOT / "plugins" / "auth-oidc").glob("*.cc"))
-    command = ["c++", "-std=c++20", "-M", f"-I{paths.BUILD / 'include'}", *sources]
+    command = ["c++", "-std=c++23", "-M", f"-I{paths.BUILD / 'include'}", *sources]
 
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 

@@ -43,6 +43,18 @@ def install(root, packages, *names):
     root.run("dpkg", "--no-triggers", "--install", *(f"/run/test/{name}.deb" for name in names))
 
 
+@pytest.mark.parametrize(
+    "package, program",
+    [("keyway", "keywayd"), ("keyway", "keyway-etcd"), ("keyway-ctl", "keywayctl"), ("keyway-dev", "keyway-plugin-test")],
+)
+def test_each_package_has_the_compilers_runtime_for_its_programs(packages, tmp_path, package, program):
+    """Debian's libstdc++ is older than the compiler's, which only the build machine has."""
+    subprocess.run(["dpkg-deb", "--extract", packages[package], tmp_path], check=True)
+    listing = subprocess.check_output(["ldd", tmp_path / "usr/lib/keyway/bin" / program], text=True)
+    for library in ("libstdc++.so.6", "libgcc_s.so.1"):
+        assert f"{library} => {tmp_path}/" in listing, listing
+
+
 def test_the_pages_that_messages_name_come_with_the_server(packages):
     """They were on no machine, and an operator without a network had the messages alone."""
     modes = contents(packages["keyway"])

@@ -125,7 +125,7 @@ def provoke(node: Any, place: Place) -> int:
     return int(node.wait_exit())
 
 
-@pytest.mark.parametrize(("name", "fault", "level"), list_rows())
+@pytest.mark.parametrize(("name", "fault", "level"), list(list_rows()))
 def test_the_culprit_is_named(
     make_cluster: Any, tmp_path: pathlib.Path, name: str, fault: str, level: str
 ) -> None:

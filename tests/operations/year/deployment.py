@@ -28,7 +28,7 @@ class InstalledNode(OperatedNode):
 
     scheme = "https"
 
-    def __init__(self, cluster: "InstalledCluster", name: str) -> None:
+    def __init__(self, cluster: InstalledCluster, name: str) -> None:
         super().__init__(cluster, name)
         self.directory = cluster.admin.host(self.number)
         self.data_dir = self.directory / "data"

@@ -7,7 +7,7 @@
 //		k8s.io/kubernetes/test/integration/etcd k8s.io/kubernetes/test/integration/apiserver/...
 module keyway/tests/upstream/kubernetes
 
-go 1.26.0
+go 1.27.0
 
 require (
 	k8s.io/apiextensions-apiserver v0.37.3
