@@ -33,6 +33,8 @@ def check_file(file):
     yield from (
         f"{file} lacks {name}" for name, pattern in PROPERTIES.items() if not re.search(pattern, text)
     )
+    if " pthread_cond_timedwait@" in text:
+        yield f"{file} times a wait by the wall clock, which can be set back"
     # A small plugin may call no function that has a fortified version.
     if file.name in PROGRAMS and not re.search(r" __\w+_chk@", text):
         yield f"{file} calls no fortified function"
