@@ -8,6 +8,10 @@ if [ "$(id -u)" != 0 ]; then
   echo "$0 creates a root file system and enters it. Run it as root." >&2
   exit 1
 fi
+if ! command -v micromamba >/dev/null; then
+  echo "micromamba is not on the PATH, and the root needs it to fetch its toolchain. Install it, and run this again." >&2
+  exit 1
+fi
 repository=$(realpath "$(dirname "$0")/..")
 suite=$1
 root=$(realpath --canonicalize-missing "$2")
@@ -26,6 +30,23 @@ for path in /etc/hosts /etc/resolv.conf /etc/pip.conf /usr/local/share/ca-certif
   [ ! -e "$path" ] || cp --recursive --dereference --parents "$path" "$root"
 done
 chroot "$root" update-ca-certificates >/dev/null
+
+# Debian's GCC, CMake and Python are too old, so they come from conda-forge. All libraries stay Debian's.
+fetch() { micromamba create -y -q -c conda-forge -p "$root/opt/$1" --relocate-prefix "/opt/$1" "${@:2}"; }
+fetch gcc gxx_impl_linux-64=16
+fetch tools cmake=4.4 python=3.15
+ln -s /opt/tools/bin/{cmake,ctest,python3} "$root/usr/local/bin"
+for name in cc c++ gcc g++; do
+  printf '#!/bin/sh\nexec /opt/gcc/bin/x86_64-conda-linux-gnu-%s --sysroot=/ "$@"\n' "$name" >"$root/usr/local/bin/$name"
+  chmod +x "$root/usr/local/bin/$name"
+done
+# The package's specs add a run path. These search Debian's multiarch directories instead.
+specs=$(echo "$root"/opt/gcc/lib/gcc/*/*/specs)
+printf '*multilib:\n.:../lib:x86_64-linux-gnu ;\n\n' | cat "$(dirname "$specs")/builtin.specs" - >"$specs.new"
+mv "$specs.new" "$specs"
+cp --dereference "$root"/opt/gcc/lib/{libstdc++.so.6,libgcc_s.so.1} "$root/usr/local/lib"
+chroot "$root" ldconfig
+
 git clone --quiet --no-hardlinks "$repository" "$root/keyway"
 
 cat >"$root/first-put.sh" <<'END'
@@ -46,7 +67,7 @@ enter() {
   unshare --mount --pid --fork --kill-child sh -ec '
     mount --rbind "$1" "$1" && cd "$1" && shift
     mount -t proc none proc && mount --rbind /dev dev && mount --rbind /sys sys
-    pivot_root . mnt && cd /keyway && PATH=/usr/sbin:/usr/bin && umount --lazy /mnt
+    pivot_root . mnt && cd /keyway && PATH=/usr/local/bin:/usr/sbin:/usr/bin && umount --lazy /mnt
     exec env -i PATH="$PATH" HOME=/root LANG=C.UTF-8 PIP_CERT=/etc/ssl/certs/ca-certificates.crt "$@"
   ' sh "$root" "$@"
 }

@@ -52,6 +52,9 @@ class MockServer:
 
         class Handler(http.server.BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
+            rbufsize = (
+                8 << 10
+            )  # A larger buffer would turn a slow receiver into one that stalls between bursts.
 
             def log_message(self, *_: object) -> None:
                 pass

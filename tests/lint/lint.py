@@ -121,8 +121,10 @@ def list_includes(file: Path) -> list[Path]:
 
 def run_clang_tidy(files: list[Path]) -> str:
     # clang-tidy needs one compile command for each file, which the unity build does not have.
-    configure = ["cmake", "--preset=lint", f"-DCMAKE_CXX_COMPILER=clang++{CLANG_VERSION}"]
-    failure = collect_findings([*configure, f"-DCMAKE_C_COMPILER=clang{CLANG_VERSION}"])
+    # It does not follow the compiler's link, and would miss a configuration file that selects GCC's headers.
+    clang = Path(shutil.which(f"clang{CLANG_VERSION}") or f"clang{CLANG_VERSION}").resolve()
+    configure = ["cmake", "--preset=lint", f"-DCMAKE_CXX_COMPILER={clang.with_name('clang++')}"]
+    failure = collect_findings([*configure, f"-DCMAKE_C_COMPILER={clang}"])
     failure = failure or collect_findings(["ninja", "-C", WORK, "keyway_etcd_headers"])
     if failure:
         return failure
@@ -140,7 +142,7 @@ def run_clang_tidy(files: list[Path]) -> str:
     def check_batch(batch: list[Path]) -> str:
         others = [f"--extra-arg=-include{file}" for file in batch[1:]]
         # A C file that is in no target would borrow a C++ command.
-        own_flags = ["--", "-std=gnu23"] if batch[0].suffix == ".c" else []
+        own_flags = ["--", "-std=gnu11"] if batch[0].suffix == ".c" else []
         findings = collect_findings([*command, *others, batch[0], *own_flags])
         if others and "[clang-diagnostic-error]" in findings:  # The files may define the same names.
             return check_batch(batch[::2]) + check_batch(batch[1::2])

@@ -12,7 +12,8 @@ const { env } = process;
 async function repeat(work) {
   for (;;) {
     const client = new Etcd3({
-      hosts: [`https://${process.argv[2]}`],
+      // The client sends its host as the TLS server name, and Node.js refuses an address there.
+      hosts: [`https://${process.argv[2].replace("127.0.0.1", "localhost")}`],
       auth: {
         username: env.KEYWAY_TEST_USER,
         password: fs.readFileSync(env.KEYWAY_TEST_PASSWORD_FILE, "utf8"),

@@ -25,7 +25,8 @@ function reportEvents(client, activity, key) {
 
 async function main() {
   const client = new Etcd3({
-    hosts: endpoints.split(",").map((endpoint) => `https://${endpoint}`),
+    // The client sends its host as the TLS server name, and Node.js refuses an address there.
+    hosts: endpoints.split(",").map((endpoint) => `https://${endpoint.replace("127.0.0.1", "localhost")}`),
     auth: { username: env.KEYWAY_TEST_USER, password: env.KEYWAY_TEST_PASSWORD },
     credentials: {
       rootCertificate: fs.readFileSync(env.KEYWAY_TEST_CACERT),

@@ -10,7 +10,8 @@ const { KEYWAY_TEST_USER: username, KEYWAY_TEST_PASSWORD: password } = process.e
 const auth = username ? { username, password } : undefined;
 const client = new Etcd3(ca ? {
   auth,
-  hosts: [`https://${process.argv[2]}`],
+  // The client sends its host as the TLS server name, and Node.js refuses an address there.
+  hosts: [`https://${process.argv[2].replace('127.0.0.1', 'localhost')}`],
   credentials: {
     rootCertificate: fs.readFileSync(ca),
     certChain: fs.readFileSync(cert),

@@ -275,7 +275,7 @@ def test_the_image_serves_with_nothing_but_what_is_in_it(packages, make_root, tm
         config = json.load(read(manifest["config"]["digest"]))["config"]
         (tmp_path / "image").mkdir()
         with tarfile.open(fileobj=read(manifest["layers"][0]["digest"])) as layer:
-            layer.extractall(tmp_path / "image", numeric_owner=True)
+            layer.extractall(tmp_path / "image", numeric_owner=True, filter="fully_trusted")
     listed = json.loads((tmp_path / "image/usr/lib/keyway/share/keyway/sbom.spdx.json").read_text())["packages"]
     assert len({item["SPDXID"] for item in listed}) == len(listed) > 20  # Also of one that is called keyway.
     for folder in ("proc", "dev", "run"):  # Whoever runs an image makes them.

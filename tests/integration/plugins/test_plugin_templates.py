@@ -340,11 +340,17 @@ def ctl_over_tls(node, *arguments, code=0):
 
 def is_refused(port, context):
     """Returns whether a new connection ends without an answer."""
-    try:
-        with contextlib.ExitStack() as stack:
-            return LineClient(port, stack, context).ask("GET a1") == ""
-    except (ssl.SSLError, ConnectionError, UnicodeDecodeError):  # A client without TLS may read an alert.
-        return True
+
+    def connect():
+        try:
+            with contextlib.ExitStack() as stack:
+                return LineClient(port, stack, context).ask("GET a1") == ""
+        except (ssl.SSLError, ConnectionError, UnicodeDecodeError):  # A client without TLS may read an alert.
+            return True
+
+    # A failed write stays in OpenSSL's error queue of its thread, and Python reports it again on another connection.
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        return pool.submit(connect).result()
 
 
 @of_kind("api")
