@@ -262,7 +262,18 @@ def test_the_backports_behave_like_glibc(system, tmp_path, monkeypatch):
     import portable
 
     source = paths.ROOT / "tests/archive/backports_probe.cc"
-    subprocess.run(["c++", "-std=c++20", "-c", source, "-o", tmp_path / "probe.o"], check=True)
+    subprocess.run(
+        [
+            "c++",
+            "-std=c++23",
+            "-D_GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT=1",
+            "-c",
+            source,
+            "-o",
+            tmp_path / "probe.o",
+        ],
+        check=True,
+    )
     portable.link_with_sysroot(paths.ROOT, SYSROOT, [tmp_path / "probe.o"], tmp_path / "probe")
     system.programs = tmp_path
 
