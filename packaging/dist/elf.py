@@ -15,7 +15,7 @@ PT_DYNAMIC = 2
 RUN_PATHS = (15, 29)  # DT_RPATH, DT_RUNPATH
 # They belong to the dynamic linker of the system, and work with no other one.
 GLIBC = re.compile(r"(ld-linux.*|lib(c|m|dl|rt|pthread|resolv|util|anl|mvec|nss_\w+))\.so[.\d]*")
-COMPILER_RUNTIME = ("libstdc++.", "libgcc_s.")
+COMPILER_RUNTIME = ("libstdc++.", "libgcc.", "libgcc_s.")
 # The Debian package of keywayctl has the compiler's runtime libraries here, because the system's are too old.
 PACKAGED_RUNTIME = pathlib.Path(sys.argv[0]).absolute().parent / "../../../runtime/keywayctl"
 

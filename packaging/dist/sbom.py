@@ -14,6 +14,7 @@ import shutil
 import subprocess
 import urllib.parse
 
+import elf
 import lock
 import sources
 import tree
@@ -156,7 +157,8 @@ def write(root, about, plugins, libraries, crates, time):
             copied = root / "lib" / name  # Unless it is within a program.
             digest = lock.digest(copied if copied.exists() else path)
             checksum = {"algorithm": "SHA256", "checksumValue": digest}
-            add(name, "NOASSERTION", "NOASSERTION", "NOASSERTION", checksums=[checksum])
+            licence = GCC_LICENSE if name.startswith(elf.COMPILER_RUNTIME) else "NOASSERTION"
+            add(name, "NOASSERTION", licence, "NOASSERTION", checksums=[checksum])
     created = datetime.datetime.fromtimestamp(time, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     content = hashlib.sha256(json.dumps([packages, about]).encode()).hexdigest()
     document = {

@@ -142,12 +142,12 @@ def test_the_archive_has_the_licenses_of_its_libraries(unpacked):
         "nghttp2",
         "protobuf",
         "ssl",
-        "stdc++-12",
         "yaml",
         "zstd",
     ]
     for name in [
         "keyway",
+        "gcc",
         "zlib1g-dev",
         "common-licenses/LGPL-2.1",
         *(f"lib{name}-dev" for name in libraries),
