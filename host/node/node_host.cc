@@ -59,18 +59,22 @@ bool IsWayBackLost(const KernelView& kernel) {
          kernel.users().FindRole(migration::kCopyRole) == nullptr;
 }
 
-// Returns the closed prefix that has refused `request`, or an empty text. A search is left out, because a person makes it.
+// Returns the closed prefix that has refused `request`, or an empty text. A search is left out, because a person makes it,
+// and so are the requests of Keyway's tools.
 std::string_view FindRefusingPrefix(const KernelView& kernel, const kw_request& request) {
   constexpr size_t kLeaseLookupsMax = 256;
+  if ((request.flags & KW_REQ_ACCEPTS_CLOSED) != 0) return {};
   const ClosedPrefixes& closed = kernel.closed_prefixes();
   std::string cursor;
   switch (request.kind) {
-    case KW_REQ_RANGE: {
-      const kw_range& range = reinterpret_cast<const kw_range_request&>(request).range;
-      return closed.FindEnclosing(ToView(range.key), ToView(range.end));
+    case KW_REQ_RANGE:
+      return closed.FindRefusing(request, kernel.keys().revision());
+    case KW_REQ_TXN: {
+      const std::string_view prefix = closed.FindRefusing(request, kernel.keys().revision());
+      if (!prefix.empty()) return prefix;
+      return closed.FindEnclosingLease(kernel.keys().index(),
+                                       reinterpret_cast<const kw_txn_request&>(request).txn);
     }
-    case KW_REQ_TXN:
-      return closed.FindRefusing(reinterpret_cast<const kw_txn_request&>(request).txn);
     case KW_REQ_LEASE_REVOKE: {
       const int64_t lease = reinterpret_cast<const kw_lease_request&>(request).id;
       return closed.FindHoldingLease(kernel.keys().index(), lease, &cursor, kLeaseLookupsMax).value_or("");
@@ -269,13 +273,12 @@ void NodeHost::OnWatchOpened(uint64_t id, const kw_watch& watch, Outcome outcome
   if (!outcome.ok()) deps_.gate->policy().ForgetWatch(id);
   deps_.gate->RecordWatch(watch, outcome, kernel_.now_ns());
   deps_.vitals->RecordWatch(outcome.code);
-  // A closed prefix refuses a watch as compacted, so only the watch's keys tell the reason.
-  if (outcome.detail == KW_DETAIL_COMPACTED && !kernel_.is_partial()) {
-    const std::string_view prefix =
-        kernel_.closed_prefixes().FindEnclosing(ToView(watch.key), ToView(watch.end));
-    deps_.vitals->RecordClosedPrefixUse(prefix, watch.caller, kernel_.now_ns());
-  }
   if (outcome.ok()) clients_.OnWatchOpened(id, watch.caller);
+}
+
+void NodeHost::OnWatchOfClosedPrefix(const kw_watch& watch, std::string_view prefix) {
+  if ((watch.flags & KW_WATCH_ACCEPTS_CLOSED) != 0) return;
+  deps_.vitals->RecordClosedPrefixUse(prefix, watch.caller, kernel_.now_ns());
 }
 
 }  // namespace keyway::core

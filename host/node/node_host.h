@@ -63,6 +63,7 @@ class NodeHost final : public PolicyHost {
     deps_.vitals->RecordWatch(outcome.code);
     clients_.OnWatchEnded(id);
   }
+  void OnWatchOfClosedPrefix(const kw_watch& watch, std::string_view prefix) override;
   bool OnWatchEvents(uint64_t id, const kw_admission_delivery& delivery) override {
     return deps_.gate->RecordDelivery(id, delivery);
   }

@@ -359,8 +359,8 @@ plugin = "r-auth"
             "keyway.kv-store/1; r-log provides keyway.log-store/1\n"
             "keyway.toml:9:1: log.dri: unknown key, did you mean \"dir\"?\n"
             "keyway.toml:11:1: transport.plugin: " FIXTURE_DIR
-            "/fixture-minor.so: plugin fixture-minor 0.3.0 needs ABI 1.8, this keywayd offers 1.7: use a "
-            "keywayd that offers ABI 1.8 or later, or a fixture-minor built for ABI 1.7\n");
+            "/fixture-minor.so: plugin fixture-minor 0.3.0 needs ABI 1.9, this keywayd offers 1.8: use a "
+            "keywayd that offers ABI 1.9 or later, or a fixture-minor built for ABI 1.8\n");
 }
 
 TEST_F(PluginSetTest, ServicesAreGrantedByNeedOnly) {

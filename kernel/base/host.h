@@ -82,6 +82,8 @@ class Host {
   virtual void OnWatchOpened(uint64_t /*id*/, const kw_watch& /*watch*/, Outcome /*outcome*/) {}
   virtual void OnWatchEnded(uint64_t /*id*/, const kw_caller& /*caller*/, kw_slice /*key*/, kw_slice /*end*/,
                             Outcome /*outcome*/) {}
+  // Reports that a closed prefix refuses or ends a watch. Its outcome is COMPACTED, which does not tell that cause.
+  virtual void OnWatchOfClosedPrefix(const kw_watch& /*watch*/, std::string_view /*prefix*/) {}
   // Returns whether the watch is to pause. It resumes when it receives kPausedWatchCredit.
   virtual bool OnWatchEvents(uint64_t /*id*/, const kw_admission_delivery& /*delivery*/) { return false; }
 };

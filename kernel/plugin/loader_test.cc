@@ -56,11 +56,11 @@ TEST(Loader, RefusesOtherAbiBeforeAnyCodeRuns) {
   // Both fixtures trap when they are loaded.
   EXPECT_EQ(LoadError("fixture-major"),
             InFolder("fixture-major.so: plugin fixture-major 0.3.0 needs ABI 2.0, this keywayd offers "
-                     "1.7: use a keywayd of ABI major 2, or a fixture-major built for ABI 1.7"));
+                     "1.8: use a keywayd of ABI major 2, or a fixture-major built for ABI 1.8"));
   EXPECT_EQ(LoadError("fixture-minor"),
-            InFolder("fixture-minor.so: plugin fixture-minor 0.3.0 needs ABI 1.8, this keywayd offers "
-                     "1.7: use a keywayd that offers ABI 1.8 or later, or a fixture-minor built for ABI "
-                     "1.7"));
+            InFolder("fixture-minor.so: plugin fixture-minor 0.3.0 needs ABI 1.9, this keywayd offers "
+                     "1.8: use a keywayd that offers ABI 1.9 or later, or a fixture-minor built for ABI "
+                     "1.8"));
 }
 
 TEST(Loader, RefusesLibraryWithoutManifestBeforeAnyCodeRuns) {

@@ -104,13 +104,13 @@ TEST(Abi, MessageNamesBothVersionsAndTheFix) {
     return Text(CheckAbi({.id = "x", .version = "0.3.0", .abi_major = major, .abi_minor = minor}));
   };
   EXPECT_EQ(check(1, 0), "");
-  EXPECT_EQ(check(1, 8),
-            "plugin x 0.3.0 needs ABI 1.8, this keywayd offers 1.7: use a keywayd that offers ABI 1.8 or "
-            "later, or a x built for ABI 1.7");
+  EXPECT_EQ(check(1, 9),
+            "plugin x 0.3.0 needs ABI 1.9, this keywayd offers 1.8: use a keywayd that offers ABI 1.9 or "
+            "later, or a x built for ABI 1.8");
   EXPECT_EQ(check(2, 0),
-            "plugin x 0.3.0 needs ABI 2.0, this keywayd offers 1.7: use a keywayd of ABI major 2, or a x "
-            "built for ABI 1.7");
-  EXPECT_EQ(check(0, 9), "plugin x 0.3.0 needs ABI 0.9, this keywayd offers 1.7: use a x built for ABI 1.7");
+            "plugin x 0.3.0 needs ABI 2.0, this keywayd offers 1.8: use a keywayd of ABI major 2, or a x "
+            "built for ABI 1.8");
+  EXPECT_EQ(check(0, 9), "plugin x 0.3.0 needs ABI 0.9, this keywayd offers 1.8: use a x built for ABI 1.8");
 }
 
 }  // namespace

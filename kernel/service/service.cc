@@ -227,6 +227,9 @@ void Service::StartProposal(const Verb& verb, Answer&& answer) {
   if (verb.kind == KW_REQ_TXN) {
     const std::string refusal = admission.ExplainOversizedResponse(answer.As<kw_txn_request>().txn);
     if (!refusal.empty()) return answer.Fail({KW_RESOURCE_EXHAUSTED, KW_DETAIL_NONE}, refusal);
+    // The log does not record whether a client accepts closed prefixes, so Applier cannot check the wider reads.
+    const std::string_view closed = parts_.state->closed_prefixes.FindVisibleTo(answer.request(), parts_.state->mvcc->revision());
+    if (!closed.empty()) return answer.Fail(Failure(KW_DETAIL_PREFIX_CLOSED), ExplainClosedPrefix(closed));
   }
   parts_.self->host->CheckProposal(&answer);
   if (!answer) return;

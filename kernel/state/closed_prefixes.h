@@ -6,13 +6,15 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <functional>
+#include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <string_view>
 
 #include "kernel/mvcc/lease_keys.h"
+#include "keyway/closed_prefix.h"
 #include "keyway/kernel.h"
 
 namespace keyway::core {
@@ -34,25 +36,42 @@ class ClosedPrefixes {
   [[nodiscard]] std::string_view FindOverlapping(std::string_view key, std::string_view end) const;
   // Finds a prefix that refuses a comparison or an operation of `txn`, in any branch and at any depth.
   [[nodiscard]] std::string_view FindRefusing(const kw_txn& txn) const;
+  // These two find a prefix whose outdated keys, or their purge, a client would see through a wider range. `revision` is the
+  // store's. They find none for internal callers, and for clients that accept closed prefixes.
+  [[nodiscard]] std::string_view FindVisibleTo(const kw_request& request, int64_t revision) const;
+  [[nodiscard]] std::string_view FindVisibleTo(const kw_watch& watch, int64_t revision) const;
+  // Finds a prefix that refuses a range or a transaction for any of the reasons above.
+  [[nodiscard]] std::string_view FindRefusing(const kw_request& request, int64_t revision) const;
   // Finds a prefix that holds a key of `lease`, at or after `*cursor`. It returns nothing if `lookups_max` did not suffice, and
   // must then be called again with the same cursor. The total cost grows with the prefixes or the keys, whichever are fewer.
   [[nodiscard]] std::optional<std::string_view> FindHoldingLease(const mvcc::AttachedKeys& keys,
                                                                  int64_t lease, std::string* cursor,
                                                                  size_t lookups_max) const;
-  // Finds the prefix of the first key of `lease`, if all its keys are closed. Such a lease is not renewed. The cost grows with
-  // the prefixes that hold its keys.
+  // Finds the prefix of the first key of `lease`, if all its keys are closed. Such a lease is closed too, and is not renewed.
+  // With the feature "closed-leases", only a reopening changes that: the lease accepts no other key, and the purge revokes it.
+  // The cost grows with the prefixes that hold its keys.
   [[nodiscard]] std::string_view FindEnclosingLease(const mvcc::AttachedKeys& keys, int64_t lease) const;
+  // Finds the prefix of a closed lease to which any branch of `txn` would attach a key.
+  [[nodiscard]] std::string_view FindEnclosingLease(const mvcc::AttachedKeys& keys, const kw_txn& txn) const;
 
  private:
-  void AddIfOutermost(const std::string& prefix);
+  using RulesByPrefix = std::map<std::string, ClosedPrefix, std::less<>>;
 
-  std::set<std::string, std::less<>> all_;
+  void AddIfOutermost(const RulesByPrefix::value_type& rule);
+  // Returns the first of the outermost prefixes that overlaps the range, or their end.
+  [[nodiscard]] RulesByPrefix::const_iterator FindFirstOverlapping(std::string_view key,
+                                                                   std::string_view end) const;
+  // Finds a prefix that overlaps the range, and that was not purged before `next_revision`.
+  [[nodiscard]] std::string_view FindUnpurged(kw_slice key, kw_slice end, int64_t next_revision) const;
+
+  RulesByPrefix all_;
   // These are disjoint, so one lookup finds the prefix of a key.
-  std::set<std::string, std::less<>> outermost_;
+  RulesByPrefix outermost_;
 };
 
 // These return the messages for KW_DETAIL_PREFIX_CLOSED.
 std::string ExplainClosedPrefix(std::string_view prefix);
 std::string ExplainClosedLease(std::string_view prefix);
+std::string ExplainClosedLeaseUse(std::string_view prefix);
 
 }  // namespace keyway::core

@@ -78,6 +78,7 @@ void WatchHub::Open(uint64_t id, const kw_watch& watch, Outcome permission, int6
   added->ctx = watch.ctx;
   added->sink = sink;
   added->is_redirectable = (watch.flags & KW_WATCH_REDIRECTABLE) != 0;
+  added->accepts_closed = (watch.flags & KW_WATCH_ACCEPTS_CLOSED) != 0;
   ++sink->watches;
   added->credit = AddCredit(0, watch.credit_bytes) - withheld_credit;
   added->next_revision = watch.start_revision == 0 ? revision_ + 1 : watch.start_revision;
@@ -172,7 +173,12 @@ bool WatchHub::AskSome(size_t max, PermissionOf permission_of) {
     const auto [key, end] = KeysOf(*watch);
     kw_caller caller = CallerOf(*watch);
     caller.address = ToSlice(watch->caller->first.address);
-    const Outcome outcome = permission_of(caller, key, end);
+    const Outcome outcome = permission_of({.size = sizeof(kw_watch),
+                                           .flags = watch->accepts_closed ? uint32_t{KW_WATCH_ACCEPTS_CLOSED} : 0,
+                                           .caller = caller,
+                                           .key = key,
+                                           .end = end,
+                                           .start_revision = std::max(watch->next_revision, watch->lagging ? 1 : given_ + 1)});
     if (!outcome.ok()) Cancel(watch, outcome, outcome.detail == KW_DETAIL_COMPACTED ? revision_ : 0);
   }
   return unasked_ == 0;

@@ -105,7 +105,8 @@ class WatchHub {
   std::function<int64_t(uint64_t id, kw_admission_delivery* delivery)> on_events;
 
   // ---- who may ----
-  using PermissionOf = absl::FunctionRef<Outcome(const kw_caller& caller, kw_slice key, kw_slice end)>;
+  // `watch` has the caller, the range, KW_WATCH_ACCEPTS_CLOSED, and the first revision that has not been delivered.
+  using PermissionOf = absl::FunctionRef<Outcome(const kw_watch& watch)>;
   // Permissions have changed: every watch that there is now has to be asked about before any gets more events.
   void BeginAsking() { unasked_ = registry_.size(); }
   // Asks about at most `max` of them, and ends those that may not go on. False: there are more.

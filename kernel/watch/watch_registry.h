@@ -63,6 +63,7 @@ struct Watch {
   uint32_t connection = 0;       // A hash of the client's address and port.
   bool waits_for_room = false;   // In its sink.
   bool is_redirectable = false;  // KW_WATCH_REDIRECTABLE
+  bool accepts_closed = false;   // KW_WATCH_ACCEPTS_CLOSED
   bool lagging = false;
   bool blocked = false;  // Lagging, and waits for a previous record that cannot be read yet.
   // The history is read for it 2^this revisions at a time: about twice what it took of the last read.

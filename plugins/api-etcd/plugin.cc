@@ -20,7 +20,7 @@
 #include "sockets/tls.h"
 
 KW_PLUGIN_MANIFEST(
-    "id=api-etcd;version=0.8.0;abi=1.7;license=Apache-2.0;stability=stable;provides=keyway.api/1;"
+    "id=api-etcd;version=0.8.0;abi=1.8;license=Apache-2.0;stability=stable;provides=keyway.api/1;"
     "needs=keyway.kernel/1,keyway.clock/1,keyway.log/1,keyway.metrics/1,keyway.exposition/1,"
     "keyway.identity/1,keyway.http-mounts/1,keyway.connections/1");
 

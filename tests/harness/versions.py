@@ -6,7 +6,7 @@ from typing import Any
 
 from harness.ctl import ctl
 
-NEWEST_VERSION = 8  # The highest row of lib/release/keyway/features.h.
+NEWEST_VERSION = 9  # The highest row of lib/release/keyway/features.h.
 
 
 def run_ctl(endpoints: str, *arguments: object, code: int = 0) -> str:

@@ -204,6 +204,13 @@ void AddCommands(Command* root, const Context* context) {
                                "snapshot", "txn",         "user",      "version",    "watch"});
 }
 
+// Returns whether the command uses keys as an application does, so that a closed prefix must refuse it like one.
+bool ActsAsApplication(const Command* command) {
+  static constexpr std::string_view kNames[] = {"del", "elect", "get", "lease", "lock", "make-mirror", "put", "txn", "watch"};
+  while (command->parent() != nullptr && command->parent()->parent() != nullptr) command = command->parent();
+  return std::ranges::count(kNames, command->name()) != 0;
+}
+
 int Run(const Arguments& words) {
   Context context;
   IgnoredFlags ignored;
@@ -230,6 +237,7 @@ int Run(const Arguments& words) {
   for (const std::string& warning : FindPathWarnings(command, arguments))
     std::fprintf(stderr, "Warning: %s.\n", EscapeControls(warning).c_str());
   ResolveZeroTimeouts(&context);
+  context.accepts_closed_prefixes = !ActsAsApplication(command);
   if (RunsAsEtcdTool()) WaitForStartingServers(&root, &context);
   Flags* const flags = &context.flags;
   if (RunsAsEtcdTool() && flags->certificate_file.empty() != flags->key_file.empty()) {

@@ -53,12 +53,7 @@ Outcome AskUsers(const State& state, const kw_request& request) {
 }
 
 std::string_view FindClosedPrefix(const State& state, const kw_request& request) {
-  const ClosedPrefixes& closed = state.closed_prefixes;
-  if (closed.empty()) return {};
-  if (request.kind == KW_REQ_TXN) return closed.FindRefusing(AsKind<kw_txn_request>(request).txn);
-  if (request.kind != KW_REQ_RANGE) return {};
-  const kw_range& range = AsKind<kw_range_request>(request).range;
-  return closed.FindEnclosing(ToView(range.key), ToView(range.end));
+  return state.closed_prefixes.FindRefusing(request, state.mvcc->revision());
 }
 
 std::optional<Outcome> CommandPermission::Step(size_t keys_max) {

@@ -20,9 +20,12 @@ size_t GetEventsBytesMax(const Self& self) {
 }
 
 // After any other error, Kubernetes keeps serving its cache, and retries the watch hundreds of times a second.
-Outcome CheckClosedPrefixes(const State& state, kw_slice key, kw_slice end) {
-  const bool is_closed = !state.closed_prefixes.FindEnclosing(ToView(key), ToView(end)).empty();
-  return is_closed ? Failure(KW_DETAIL_COMPACTED) : Outcome{};
+Outcome CheckClosedPrefixes(const State& state, const kw_watch& watch, Host* host) {
+  std::string_view prefix = state.closed_prefixes.FindEnclosing(ToView(watch.key), ToView(watch.end));
+  if (prefix.empty()) prefix = state.closed_prefixes.FindVisibleTo(watch, state.mvcc->revision());
+  if (prefix.empty()) return {};
+  host->OnWatchOfClosedPrefix(watch, prefix);
+  return Failure(KW_DETAIL_COMPACTED);
 }
 
 }  // namespace
@@ -103,7 +106,7 @@ void Watches::OpenNow(uint64_t id, const kw_watch& watch) {
                                                          : PermissionOf(watch.caller, key, watch.end);
   bool is_paused = false;
   if (permission.ok()) permission = parts_.self->host->AdmitWatch(id, watch, &is_paused);
-  if (permission.ok()) permission = CheckClosedPrefixes(*parts_.state, key, watch.end);
+  if (permission.ok()) permission = CheckClosedPrefixes(*parts_.state, watch, parts_.self->host);
   hub_->Open(id, watch, permission, is_paused ? kPausedWatchCredit : 0);
   parts_.state->mvcc->SetNeedsPrevious(hub_->has_prev_kv());
 }
@@ -132,12 +135,11 @@ void Watches::AskIfUsersChanged() {
 bool Watches::Step() {
   if (parts_.state->is_partial) return false;  // There are no events to be found.
   parts_.state->mvcc->SetNeedsPrevious(hub_->has_prev_kv());
-  const auto permission = [this](const kw_caller& caller, kw_slice key, kw_slice end) {
-    if (const Outcome outcome = PermissionOf(caller, key, end); !outcome.ok()) return outcome;
+  const auto permission = [this](const kw_watch& watch) {
+    if (const Outcome outcome = PermissionOf(watch.caller, watch.key, watch.end); !outcome.ok()) return outcome;
     bool is_paused = false;
-    const Outcome admission = parts_.self->host->AdmitWatch(
-        0, {.size = sizeof(kw_watch), .caller = caller, .key = key, .end = end}, &is_paused);
-    return admission.ok() ? CheckClosedPrefixes(*parts_.state, key, end) : admission;
+    const Outcome admission = parts_.self->host->AdmitWatch(0, watch, &is_paused);
+    return admission.ok() ? CheckClosedPrefixes(*parts_.state, watch, parts_.self->host) : admission;
   };
   for (size_t left = parts_.self->config.steps.watch_changes_per_slice; !hub_->AskSome(1, permission);) {
     left -= std::min(left, 1 + parts_.state->users.work().Take());

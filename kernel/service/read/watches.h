@@ -38,7 +38,7 @@ class Watches {
   // The state is there. Before it nobody asks for the hub.
   void Begin();
   // As WatchHub::Open(), for those who may read the keys. They are asked again whenever users or roles change.
-  // A watch inside a closed prefix ends as compacted.
+  // A watch that a closed prefix refuses ends as compacted.
   // While Availability::MayHaveOldUsers(), the watch is held, because many clients take a refusal as final.
   void Open(uint64_t id, const kw_watch& watch);
   // Opens or refuses the held watches that need not wait any longer.

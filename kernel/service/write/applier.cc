@@ -195,9 +195,13 @@ std::optional<Applier::Progress> Applier::CheckClosedPrefixes() {
   const Proposal& command = at_->proposal;
   const ClosedPrefixes& closed = parts_.state->closed_prefixes;
   if (command.kind == ProposalKind::kTxn) {
-    const std::string_view prefix = closed.FindRefusing(command.txn);
+    std::string_view prefix = closed.FindRefusing(command.txn);
+    if (!prefix.empty()) return Fail(Failure(KW_DETAIL_PREFIX_CLOSED), at_->answer ? ExplainClosedPrefix(prefix) : "");
+    if (!parts_.state->members.IsActive(kFeatureClosedLeases)) return std::nullopt;
+    // An open key would make a closed lease renewable again, while its copy expires in the new cluster.
+    prefix = closed.FindEnclosingLease(parts_.state->leases->attached_keys(), command.txn);
     if (prefix.empty()) return std::nullopt;
-    return Fail(Failure(KW_DETAIL_PREFIX_CLOSED), at_->answer ? ExplainClosedPrefix(prefix) : "");
+    return Fail(Failure(KW_DETAIL_PREFIX_CLOSED), at_->answer ? ExplainClosedLeaseUse(prefix) : "");
   }
   if (command.kind != ProposalKind::kLeaseRevoke || !parts_.state->leases->Exists(command.lease)) return std::nullopt;
   if (!at_->lease_cursor.has_value()) at_->lease_cursor.emplace();
@@ -359,6 +363,8 @@ Applier::Progress Applier::ApplyClusterVersion() {
 }
 
 Applier::Progress Applier::ApplyRuleChange() {
+  // Like a change of users, a closed prefix, a limit or a setting can take access away. A crash must not give it back.
+  if (!parts_.raft->SaveCommit(at_->entry.index)) return Progress::kBlocked;
   const kw_rule& rule = at_->proposal.rule;
   if (at_->proposal.removes_rule) {
     parts_.state->RemoveRule(rule);
@@ -392,40 +398,73 @@ Applier::Progress Applier::ClosePrefix() {
   return End({});
 }
 
-// The store counts the rule and the deletions together, when the whole entry has been applied.
+// The store counts the rule, the leases and the deletions together, when the whole entry has been applied.
 Applier::Progress Applier::PurgePrefix() {
-  if (!at_->run.has_value()) {
-    const State& state = *parts_.state;
-    const kw_rule& rule = at_->proposal.rule;
-    const std::string_view prefix = ToView(rule.name);
-    if (!state.closed_prefixes.HasRule(prefix)) {
-      return Fail({KW_FAILED_PRECONDITION, KW_DETAIL_NONE},
-                  "cannot purge " + QuotePrefix(prefix) + ": it is not closed. Check `keywayctl prefix list`");
-    }
-    // A later copy of the enclosing prefix would silently lack these keys.
-    const std::string_view outer = state.closed_prefixes.FindEnclosing(prefix);
-    if (outer != prefix && SumPrefix(state.mvcc->index(), prefix).keys != 0) {
-      return Fail(Failure(KW_DETAIL_PREFIX_CLOSED),
-                  "keyway: prefix is closed: " + QuotePrefix(outer) +
-                      " also holds the keys to purge. Purge or reopen that prefix first");
-    }
-    // The closed prefixes inside this one lose their keys too, and must say so after it has been reopened.
-    const auto& rules = state.rules.OfKind(KW_RULE_CLOSED_PREFIX);
-    const std::map<std::string, std::string> emptied(rules.lower_bound(std::string(prefix)),
-                                                     rules.lower_bound(FindPrefixEnd(prefix)));
-    for (const auto& [name, before] : emptied) {
-      const std::string value =
-          EncodeClosedPrefix({.is_purged = true, .revision = DecodeClosedPrefix(before).revision});
-      if (!SetRule({.kind = rule.kind, .name = ToSlice(name), .value = ToSlice(value)})) return Progress::kDone;
-    }
-    auto* const op = at_->arena.New<kw_op>();
-    *op = {.kind = KW_OP_DELETE, .key = rule.name, .end = at_->arena.CopyOf(FindPrefixEnd(prefix))};
-    Proposal deletion;
-    deletion.txn = {.then_ops = op, .then_count = 1};
-    at_->run.emplace(parts_.state, deletion, nullptr);
-  }
+  if (!at_->run.has_value() && !BeginPurge()) return Progress::kDone;
+  if (at_->unpurged_leases.has_value() && !RevokePurgedLeases()) return Progress::kMore;
   const Progress progress = StepKeys();
   return progress == Progress::kDone ? End(at_->run->outcome()) : progress;
+}
+
+// Fails the request and returns false if the prefix cannot be purged.
+bool Applier::BeginPurge() {
+  const State& state = *parts_.state;
+  const kw_rule& rule = at_->proposal.rule;
+  const std::string_view prefix = ToView(rule.name);
+  if (!state.closed_prefixes.HasRule(prefix)) {
+    Fail({KW_FAILED_PRECONDITION, KW_DETAIL_NONE},
+         "cannot purge " + QuotePrefix(prefix) + ": it is not closed. Check `keywayctl prefix list`");
+    return false;
+  }
+  const bool has_keys = SumPrefix(state.mvcc->index(), prefix).keys != 0;
+  // A later copy of the enclosing prefix would silently lack these keys.
+  if (const std::string_view outer = state.closed_prefixes.FindEnclosing(prefix); outer != prefix && has_keys) {
+    Fail(Failure(KW_DETAIL_PREFIX_CLOSED), "keyway: prefix is closed: " + QuotePrefix(outer) +
+                                               " also holds the keys to purge. Purge or reopen that prefix first");
+    return false;
+  }
+  const bool closes_leases = has_keys && state.members.IsActive(kFeatureClosedLeases);
+  // The closed prefixes inside this one lose their keys too, and must say so after it has been reopened.
+  const auto& rules = state.rules.OfKind(KW_RULE_CLOSED_PREFIX);
+  const std::map<std::string, std::string> emptied(rules.lower_bound(std::string(prefix)),
+                                                   rules.lower_bound(FindPrefixEnd(prefix)));
+  for (const auto& [name, before] : emptied) {
+    ClosedPrefix purged = DecodeClosedPrefix(before);
+    purged.is_purged = true;
+    if (closes_leases) purged.purge_revision = state.mvcc->revision() + 1;
+    const std::string value = EncodeClosedPrefix(purged);
+    if (!SetRule({.kind = rule.kind, .name = ToSlice(name), .value = ToSlice(value)})) return false;
+  }
+  if (closes_leases) at_->unpurged_leases.emplace(state.leases.get());
+  auto* const op = at_->arena.New<kw_op>();
+  *op = {.kind = KW_OP_DELETE, .key = rule.name, .end = at_->arena.CopyOf(FindPrefixEnd(prefix))};
+  Proposal deletion;
+  deletion.txn = {.then_ops = op, .then_count = 1};
+  at_->run.emplace(parts_.state, deletion, nullptr);
+  return true;
+}
+
+// Revokes the next leases whose keys all lie in the prefix, and returns whether none is left. Without its keys, a lease
+// would be renewed again, so the leases end before the keys do.
+bool Applier::RevokePurgedLeases() {
+  State& state = *parts_.state;
+  const std::string_view prefix = ToView(at_->proposal.rule.name);
+  const std::string prefix_end = FindPrefixEnd(prefix);
+  std::vector<int64_t> ids;
+  const bool has_more = at_->unpurged_leases->Step(1 + keys_left_ / kKeysOfLease, [&](int64_t id) { ids.push_back(id); });
+  for (const int64_t id : ids) {
+    std::vector<std::string> keys;
+    state.leases->attached_keys().KeysFrom(id, {}, 1, &keys);
+    if (keys.empty() || !keys.front().starts_with(prefix)) continue;
+    state.leases->attached_keys().KeysFrom(id, prefix_end, 1, &keys);
+    if (keys.size() != 1) continue;
+    state.SaveLease(id, state.LeaseValue(id), false);
+    state.leases->Forget(id);
+    Add(parts_.metrics->leases_revoked, 1);
+  }
+  if (!has_more) at_->unpurged_leases.reset();
+  if (has_more && at_->answer) at_->answer.WaitAgain();
+  return !has_more;
 }
 
 Applier::Progress Applier::ApplyFailover() {

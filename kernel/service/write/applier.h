@@ -114,6 +114,7 @@ class Applier {
     ReplyPtr reply;
     std::optional<CommandPermission> permission;  // While it is asked.
     std::optional<std::string> lease_cursor;      // While a lease's keys are compared with the closed prefixes.
+    std::optional<LeaseIdReader> unpurged_leases;  // While a purge looks for the leases of its prefix.
     std::optional<KeysRun> run;
   };
   bool IsStopped() const;
@@ -126,6 +127,8 @@ class Applier {
   bool SetRule(const kw_rule& rule);
   Progress ClosePrefix();
   Progress PurgePrefix();
+  bool BeginPurge();
+  bool RevokePurgedLeases();
   void CountKeys() const;
   void Refuse(Outcome outcome);
   void ReadMissing();

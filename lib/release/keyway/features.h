@@ -41,7 +41,8 @@ struct Feature {
   FEATURE(kFeatureHistoryRecord, "history-record", 6, 0)           \
   FEATURE(kFeatureLargeRequests, "large-requests", 6, 0)           \
   FEATURE(kFeatureFollowerCommits, "follower-commits", 7, 0)       \
-  FEATURE(kFeatureClosedPrefixes, "closed-prefixes", 8, 0)
+  FEATURE(kFeatureClosedPrefixes, "closed-prefixes", 8, 0)         \
+  FEATURE(kFeatureClosedLeases, "closed-leases", 9, 0)
 
 #define KW_DEFINE_FEATURE(constant, ...) inline constexpr Feature constant = {__VA_ARGS__};
 KW_FEATURES(KW_DEFINE_FEATURE)

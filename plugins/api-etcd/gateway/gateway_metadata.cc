@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "http2/header_values.h"
+#include "keyway/closed_prefix.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -18,6 +19,7 @@ constexpr std::pair<std::string_view, std::string_view> kForwardedFields[] = {
     {"authorization", "authorization"},       {"grpc-metadata-authorization", "authorization"},
     {"traceparent", "traceparent"},           {"grpc-metadata-token", "token"},
     {"grpc-metadata-hasleader", "hasleader"}, {"grpc-metadata-client-api-version", "client-api-version"},
+    {"grpc-metadata-keyway-accept-closed", kAcceptClosedHeader},
 };
 
 // Converts a Grpc-Timeout field to gRPC's stricter format of at most eight digits. The gateway also allows a sign and

@@ -5,6 +5,7 @@
 #include <array>
 
 #include "http2/header_values.h"
+#include "keyway/closed_prefix.h"
 #include "keyway/migration.h"
 
 namespace keyway::api_etcd {
@@ -61,6 +62,7 @@ constexpr KnownName kNames[] = {
     {"client-api-version", Says::kClientVersion},
     {"grpcgateway-accept", Says::kGateway},
     {migration::kHeader, Says::kMigration},
+    {kAcceptClosedHeader, Says::kAcceptClosed},
     {"traceparent", Says::kTrace},
 };
 
@@ -162,6 +164,9 @@ void RequestHead::Read(const HeadField& field) {
       break;
     case Says::kMigration:
       is_of_migration_ = true;
+      break;
+    case Says::kAcceptClosed:
+      accepts_closed_ = true;
       break;
     case Says::kOwnPage:
       is_from_own_page_ = true;

@@ -35,6 +35,7 @@ struct HeadField {
     kClientVersion,
     kGateway,
     kMigration,
+    kAcceptClosed,
     kTrace,
     kBinary,
     kOwnPage,  // A browser sent the request for a page of this origin, or for one that hides its origin.
@@ -89,6 +90,7 @@ class RequestHead {
   bool wants_leader() const { return wants_leader_; }
   bool is_of_gateway() const { return is_of_gateway_; }  // A certificate is the gateway's, not the client's.
   bool is_of_migration() const { return is_of_migration_; }
+  bool accepts_closed() const { return accepts_closed_; }
   bool is_from_own_page() const { return is_from_own_page_; }
   // etcd's Go client sends its version with every request. It understands TryAnotherEndpoint().
   bool has_client_version() const { return has_client_version_; }
@@ -116,6 +118,7 @@ class RequestHead {
   bool wants_leader_ = false;
   bool is_of_gateway_ = false;
   bool is_of_migration_ = false;
+  bool accepts_closed_ = false;
   bool is_from_own_page_ = false;
   bool has_client_version_ = false;
   bool is_client_version_odd_ = false;

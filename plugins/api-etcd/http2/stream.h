@@ -107,6 +107,7 @@ class Stream final : public CallOwner, public HttpExchange {
   IoThread* io();
   Http2Session* session() { return session_; }
   const Method* method() const { return head_.rpc(); }
+  bool accepts_closed() const { return head_.accepts_closed(); }
   uint64_t deadline_ns() const { return deadline_ns_; }
   // Returns whether the client repeats this RPC on its next endpoint after TryAnotherEndpoint().
   bool is_redirectable() const;

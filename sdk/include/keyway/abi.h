@@ -38,7 +38,7 @@ extern "C" {
 #endif
 
 #define KW_ABI_MAJOR 1
-#define KW_ABI_MINOR 7
+#define KW_ABI_MINOR 8
 
 /* ---- values ---------------------------------------------------------------------------------- */
 

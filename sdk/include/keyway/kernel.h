@@ -117,7 +117,10 @@ enum {
   /* Since 1.5. The entries of the reply's `listing` describe history: `count` is the number of old versions that a
    * compaction can remove, and `bytes` an estimate of their size. LIST_KEYS returns the children that have any, including
    * deleted keys. QUOTA_USAGE returns one entry for each of `quotas`, followed by one for each of its `children`. */
-  KW_REQ_HISTORY = 2048
+  KW_REQ_HISTORY = 2048,
+  /* Since 1.8. RANGE, TXN: the client knows that the keys of closed prefixes may be outdated, so a range that is wider than
+   * such a prefix includes them. See kw_rule_request. */
+  KW_REQ_ACCEPTS_CLOSED = 4096
 };
 
 /* Who asks. Each request and each watch says it; one that does not is refused. */
@@ -345,7 +348,7 @@ typedef struct kw_setting_request {
  * Since 1.7, the name of a closed prefix is the prefix, which ends in "/". Setting "closed" closes it, setting "purged" deletes
  * the keys of a closed prefix, and removing the rule reopens it. The stored value continues with "revision=N", the revision at
  * which the prefix was closed. Writes that overlap it and reads inside it fail with PREFIX_CLOSED, and watches inside it end as
- * compacted. */
+ * compacted. Until the purge, so do wider reads and watches of clients without KW_REQ_ACCEPTS_CLOSED or KW_WATCH_ACCEPTS_CLOSED. */
 typedef struct kw_rule_request {
   kw_request req;
   uint32_t rule_kind, reserved; /* KW_RULE_ */
@@ -727,6 +730,7 @@ typedef struct kw_watch_sink {
 enum { KW_WATCH_PREV_KV = 1, KW_WATCH_NO_PUT = 2, KW_WATCH_NO_DELETE = 4 };
 /* Since 1.5. The client resumes the watch on another member after KW_DETAIL_STOPPED. See KW_IMPAIRED_. */
 enum { KW_WATCH_REDIRECTABLE = 8 };
+enum { KW_WATCH_ACCEPTS_CLOSED = 16 }; /* since 1.8: like KW_REQ_ACCEPTS_CLOSED */
 typedef struct kw_watch {
   uint32_t size, flags;   /* KW_WATCH_PREV_KV ... */
   kw_caller caller;       /* [call] */

@@ -369,7 +369,7 @@ def test_plugin_of_another_abi_is_refused_by_name_and_version(start_expecting_fa
     plugin = patched_plugin(paths.WORK / f"{label}-plugins", "storage-lmdb", b"abi=1.0", b"abi=2.0")
     code, output = start_expecting_failure(replaced('"storage-lmdb"', f'"{plugin}"'))
     assert code != 0
-    assert "storage-lmdb" in output and "2.0" in output and "1.7" in output, output
+    assert "storage-lmdb" in output and "2.0" in output and "1.8" in output, output
 
 
 @pytest.mark.parametrize("damage", ["empty", "text", "cut", "missing"])

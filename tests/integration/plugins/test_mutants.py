@@ -276,7 +276,7 @@ def test_a_throwing_plugin_is_refused(make_node, defect):
     "fixture, reason",
     [
         ("fixture-major", "needs ABI 2"),
-        ("fixture-minor", "needs ABI 1.8"),
+        ("fixture-minor", "needs ABI 1.9"),
         ("fixture-mismatch", "manifest"),
         ("fixture-noteless", "manifest"),
     ],

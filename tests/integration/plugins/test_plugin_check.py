@@ -35,7 +35,7 @@ def test_shipped_plugins_are_well(name):
 @pytest.mark.parametrize(
     "fixture, at, text",
     [
-        ("fixture-minor", "ABI", "needs ABI 1.8, this keywayd offers 1.7"),  # It traps when it is loaded.
+        ("fixture-minor", "ABI", "needs ABI 1.9, this keywayd offers 1.8"),  # It traps when it is loaded.
         ("fixture-major", "ABI", "needs ABI 2.0"),
         ("fixture-mismatch", "manifest and descriptor", "version=0.2.9, its descriptor 0.3.0"),
         ("fixture-noteless", "manifest", "no Keyway manifest"),
@@ -93,7 +93,7 @@ def test_the_report_for_people_has_a_line_each():
 def test_inspect_refuses_what_a_node_would_refuse():
     command = [str(paths.KEYWAYCTL), "plugin", "inspect", "--load", str(FIXTURES / "fixture-minor.so")]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)
-    assert done.returncode != 0 and "needs ABI 1.8" in done.stderr
+    assert done.returncode != 0 and "needs ABI 1.9" in done.stderr
 
 
 def test_a_single_node_runs_without_a_transport_and_says_why_it_takes_no_member(make_cluster, kind, monkeypatch):

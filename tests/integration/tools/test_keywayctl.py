@@ -216,7 +216,7 @@ def test_plugins_of_a_running_node_are_told_with_their_options(node):
     document = json.loads(ctl(node, "-w", "json", "plugin", "list", "--running"))
     assert document["check"] == "full"
     api = next(each for each in document["plugins"] if each["section"].startswith("api"))
-    assert api["abi"] == "1.7" and "keyway.kernel/1" in api["needs"]
+    assert api["abi"] == "1.8" and "keyway.kernel/1" in api["needs"]
     listen = next(each for each in api["options"] if each["key"] == "listen")
     assert listen["value"] == [f"http://{node.endpoint}"] and listen["line"] > 0
     error = ctl(node, "plugin", "inspect", "--running", "nonsense", code=1)

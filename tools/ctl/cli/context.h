@@ -52,6 +52,8 @@ struct Context {
   std::chrono::nanoseconds keepalive_time = std::chrono::seconds(2);
   std::chrono::nanoseconds keepalive_timeout = std::chrono::seconds(6);
   bool is_migration = false;  // The requests may change a read-only copy.
+  // A range may be wider than a closed prefix. etcd's commands on keys clear this, because scripts act on their output.
+  bool accepts_closed_prefixes = true;
   bool allows_local_login = false;  // A member without a quorum may check the password by itself.
   std::string shared_token;  // From an earlier login. A client logs in itself only if a member refuses it.
 };

@@ -9,6 +9,7 @@
 
 #include "keyway/etcd_error.h"
 #include "keyway/http/url.hpp"
+#include "keyway/closed_prefix.h"
 #include "keyway/migration.h"
 
 namespace keyway::ctl {
@@ -101,7 +102,8 @@ Connection::Connection(std::unique_ptr<Socket> socket, const Context& context)
     : socket_(std::move(socket)),
       keepalive_time_(std::max<std::chrono::nanoseconds>(context.keepalive_time, kPingPauseMin)),
       keepalive_timeout_(context.keepalive_timeout),
-      is_migration_(context.is_migration) {
+      is_migration_(context.is_migration),
+      accepts_closed_prefixes_(context.accepts_closed_prefixes) {
   nghttp2_session_callbacks* callbacks = nullptr;
   nghttp2_session_callbacks_new(&callbacks);
   nghttp2_session_callbacks_set_on_frame_recv_callback(
@@ -216,6 +218,7 @@ Rpc::Rpc(std::shared_ptr<Connection> connection, const char* path, const std::st
                                      HeaderOf("user-agent", "keywayctl")};
   if (!token.empty()) headers.push_back(HeaderOf("token", token));
   if (connection_->is_migration_) headers.push_back(HeaderOf(migration::kHeader, "1"));
+  if (connection_->accepts_closed_prefixes_) headers.push_back(HeaderOf(kAcceptClosedHeader, "1"));
   if (has_alternative) headers.push_back(HeaderOf("client-api-version", "3.7"));
   const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now());
   // Longer than ours, which resets the call: only a server that gives up earlier says so.

@@ -21,7 +21,7 @@ macro_rules! zero {
 }
 
 pub const KW_ABI_MAJOR: u16 = 1;
-pub const KW_ABI_MINOR: u16 = 7;
+pub const KW_ABI_MINOR: u16 = 8;
 
 // ---- abi.h
 
@@ -773,6 +773,7 @@ pub const KW_REQ_LOGIN: u32 = 512;
 pub const KW_REQ_CHECKED: u32 = 1024;
 pub const KW_REQ_MIGRATION: u32 = 16384;
 pub const KW_REQ_HISTORY: u32 = 2048;
+pub const KW_REQ_ACCEPTS_CLOSED: u32 = 4096;
 
 pub const KW_CALLER_ANONYMOUS: u32 = 1;
 pub const KW_CALLER_USER: u32 = 2;
@@ -1539,6 +1540,8 @@ pub const KW_WATCH_NO_PUT: u32 = 2;
 pub const KW_WATCH_NO_DELETE: u32 = 4;
 
 pub const KW_WATCH_REDIRECTABLE: u32 = 8;
+
+pub const KW_WATCH_ACCEPTS_CLOSED: u32 = 16;
 
 #[repr(C)]
 #[derive(Clone, Copy)]
