@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "prefix/prefix_keys.h"
 
+#include <map>
+
 #include "absl/strings/str_cat.h"
 #include "output/progress.h"
 #include "output/quoting.h"
@@ -40,7 +42,7 @@ Fault ExplainChecksumFailure(int code, const Client& client, const std::string& 
 class ChangeCounter {
  public:
   ChangeCounter(Client* client, const std::string& prefix, const std::string& range_end, int64_t* count)
-      : prefix_(prefix), pages_(client, prefix, 0, /*keys_only=*/true, kChecksumPageKeysMax), count_(count) {
+      : client_(client), prefix_(prefix), pages_(client, prefix, 0, /*keys_only=*/true, kChecksumPageKeysMax), count_(count) {
     pages_.SetRangeEnd(range_end);
   }
 
@@ -52,8 +54,7 @@ class ChangeCounter {
       }
       if (!current_.key().starts_with(prefix_) ||
           (!earlier.key().empty() && current_.key() > earlier.key())) {
-        if (!earlier.key().empty() && earlier.lease() == 0) ++*count_;
-        return {};
+        return earlier.key().empty() ? Fault() : CountDeletion(earlier.lease());
       }
       const bool is_same_key = current_.key() == earlier.key();
       if (!is_same_key || current_.mod_revision() != earlier.mod_revision()) ++*count_;
@@ -63,9 +64,26 @@ class ChangeCounter {
   }
 
  private:
+  // A client has deleted the key, unless its lease has ended.
+  Fault CountDeletion(int64_t lease) {
+    const auto [known, is_new] = has_lease_ended_.try_emplace(lease, false);
+    if (is_new && lease != 0) {
+      etcdserverpb::LeaseTimeToLiveRequest request;
+      request.set_id(lease);
+      etcdserverpb::LeaseTimeToLiveResponse response;
+      if (const int code = client_->Call(kLeaseTimeToLive, request, &response); code != kOk)
+        return {code, client_->error()};
+      known->second = response.ttl() < 0;
+    }
+    if (!known->second) ++*count_;
+    return {};
+  }
+
+  Client* const client_;
   const std::string prefix_;
   KeyPages pages_;
   int64_t* const count_;
+  std::map<int64_t, bool> has_lease_ended_;
   mvccpb::KeyValue current_;  // It has been read, but not compared.
 };
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Counts and sums the keys of a prefix that may be closed. A closed prefix refuses only the reads that lie inside it, so
-// these functions read a range that ends one key behind it, and leave the other keys out.
+// Counts and sums the keys of a prefix that may be closed. A closed prefix refuses this program only the reads that lie inside it,
+// so these functions read a range that ends one key behind it, and leave the other keys out.
 #pragma once
 
 #include <cstdint>
@@ -18,8 +18,8 @@ namespace keyway::ctl {
 std::optional<int64_t> CountPrefixKeys(Client* client, const PrefixRules& rules, const std::string& prefix);
 
 // Adds the keys at `*revision`, a few megabytes at a time. If that is 0, it is set to the current revision first.
-// Otherwise, it adds the keys that have been put or deleted since then to `*changed_count`. A deleted key with a lease does
-// not count, because leases also expire in a closed prefix.
+// Otherwise, it adds the keys that have been put or deleted since then to `*changed_count`. A key that has ended with its
+// lease does not count, because leases also expire in a closed prefix.
 Fault AddPrefixToChecksum(Client* client, const PrefixRules& rules, const std::string& prefix,
                           int64_t* revision, PrefixChecksum* checksum, int64_t* changed_count);
 
