@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/admission/holders.h"
 
+#include <ranges>
+
 #include "keyway/admission.hpp"
 
 namespace keyway::admission {
@@ -38,6 +40,13 @@ void Holders::AddLease(int64_t id, const kw_caller& caller) {
 
 void Holders::RemoveLease(int64_t id) {
   if (const auto lease = leases_.extract(id); !lease.empty()) Release(lease.mapped(), &Counts::leases);
+}
+
+void Holders::CountLeases(const std::function<bool(int64_t id)>& is_selected, Clients* out) const {
+  constexpr size_t kCountedLeasesMax = 20'000;
+  for (const auto& [id, client] : leases_ | std::views::take(kCountedLeasesMax)) {
+    if (is_selected(id)) ++(*out)[client->first].leases;
+  }
 }
 
 void Holders::SweepLeases(const std::function<bool(int64_t id)>& exists) {

@@ -35,6 +35,9 @@ class Holders {
   // Forgets the leases that have expired, or that another member has revoked. Each call looks at the next 2000.
   void SweepLeases(const std::function<bool(int64_t id)>& exists);
 
+  // Adds the holders of the leases that `is_selected` accepts. It looks at no more than 20,000 leases.
+  void CountLeases(const std::function<bool(int64_t id)>& is_selected, Clients* out) const;
+
   [[nodiscard]] const Clients& clients() const { return clients_; }
 
  private:

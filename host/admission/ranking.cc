@@ -120,6 +120,7 @@ void Ranking::Window::Clear() {
   record_count = 0;
   users.Clear();
   addresses.Clear();
+  uses.Clear();
   for (Table& table : prefixes) table.Clear();
 }
 
@@ -145,6 +146,10 @@ void Ranking::AddLoad(const kw_caller& caller, std::string_view key, const Load&
   window.users.AddLoad(ExtractUserName(caller), load, factor);
   window.addresses.AddLoad(ExtractHost(caller), load, factor);
   for (size_t i = 0; i < kDepthMax; ++i) window.prefixes[i].AddLoad(CutPrefix(key, i + 1), load, factor);
+  if (key.empty()) return;
+  use_name_.assign(ExtractHost(caller)).append(1, '\0');
+  use_name_.append(ExtractUserName(caller).substr(0, kNameBytesMax / 2)).append(1, '\0');
+  window.uses.AddLoad(use_name_.append(CutPrefix(key, kDepthMax)), load, factor);
 }
 
 Ranking::Report Ranking::SumWindows(std::initializer_list<const Window*> windows, size_t depth,
@@ -182,8 +187,38 @@ Ranking::Report Ranking::SumWindows(std::initializer_list<const Window*> windows
 Ranking::Report Ranking::BuildReport(size_t depth, uint64_t now_ns) {
   AdvanceWindow(now_ns);
   Report report = SumWindows({current_.get(), previous_.get()}, depth, kRowsPerOrder);
-  report.duration_ns = now_ns - std::min(now_ns, window_start_ns_) + (has_previous_ ? kWindowNs : 0);
+  report.duration_ns = MeasureDuration(now_ns);
   return report;
+}
+
+Ranking::Report Ranking::BuildPrefixReport(std::string_view prefix, const Holders::Clients& holders,
+                                           uint64_t now_ns) {
+  AdvanceWindow(now_ns);
+  // The table knows keys only down to kDepthMax, so a deeper prefix also gets the clients of its neighbors.
+  if (const std::string_view cut = CutPrefix(prefix, kDepthMax); cut != CutPrefix(prefix, kDepthMax - 1))
+    prefix = cut;
+  Report report;
+  report.duration_ns = MeasureDuration(now_ns);
+  std::map<std::string_view, Load> uses, users, addresses;
+  const auto add = [&](std::string_view user, std::string_view host, const Load& load) {
+    for (Load* sum : {&report.total, &users[user], &addresses[host]}) sum->AddScaled(load, 1);
+  };
+  current_->uses.AddRowsTo(&uses);
+  previous_->uses.AddRowsTo(&uses);
+  for (const auto& [name, load] : uses) {
+    const size_t user_start = name.find('\0') + 1, prefix_start = name.find('\0', user_start) + 1;
+    if (prefix_start == 0 || !name.substr(prefix_start).starts_with(prefix)) continue;
+    add(name.substr(user_start, prefix_start - 1 - user_start), name.substr(0, user_start - 1), load);
+  }
+  for (const auto& [client, counts] : holders)
+    add(client.first, client.second, {.watches = counts.watches, .leases = counts.leases});
+  report.users = SelectRows(users, kRowsPerOrder);
+  report.addresses = SelectRows(addresses, kRowsPerOrder);
+  return report;
+}
+
+uint64_t Ranking::MeasureDuration(uint64_t now_ns) const {
+  return now_ns - std::min(now_ns, window_start_ns_) + (has_previous_ ? kWindowNs : 0);
 }
 
 std::optional<Ranking::Report> Ranking::TakeFinishedWindow(uint64_t now_ns) {

@@ -69,6 +69,8 @@ class Ranking {
   void AddLoad(const kw_caller& caller, std::string_view key, const Load& load, uint64_t now_ns);
   // `depth` is between 1 and kDepthMax.
   Report BuildReport(size_t depth, uint64_t now_ns);
+  // Returns the users and addresses whose recent requests began with a key under `prefix`, and those of `holders`.
+  Report BuildPrefixReport(std::string_view prefix, const Holders::Clients& holders, uint64_t now_ns);
   // Returns a short report of the last complete window, with prefixes of depth 2, unless it has been returned before.
   std::optional<Report> TakeFinishedWindow(uint64_t now_ns);
 
@@ -99,17 +101,20 @@ class Ranking {
     uint64_t record_count = 0;
     Table users, addresses;
     std::array<Table, kDepthMax> prefixes;
+    Table uses;  // By address, user and deepest prefix, which zero bytes separate.
 
     void Clear();
   };
 
   void AdvanceWindow(uint64_t now_ns);
+  [[nodiscard]] uint64_t MeasureDuration(uint64_t now_ns) const;
   Report SumWindows(std::initializer_list<const Window*> windows, size_t depth, size_t rows_per_order) const;
 
   uint64_t window_start_ns_;
   bool has_previous_ = false;
   bool is_previous_taken_ = true;
   Holders holders_;
+  std::string use_name_;  // AddLoad() reuses its memory.
   std::function<void(ConnectionVisitor)> list_connections_;
   std::unique_ptr<Window> current_ = std::make_unique<Window>(), previous_ = std::make_unique<Window>();
   std::minstd_rand random_{static_cast<uint32_t>(window_start_ns_)};

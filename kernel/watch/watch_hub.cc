@@ -164,6 +164,15 @@ bool WatchHub::IsRedirectable(const kw_watch& watch) const {
   return (watch.flags & KW_WATCH_REDIRECTABLE) != 0 && !spared_connections_.contains(HashConnection(watch.caller));
 }
 
+void WatchHub::VisitWatches(absl::FunctionRef<void(const kw_caller&, kw_slice, kw_slice)> visit) const {
+  for (const Watch* watch : registry_.all()) {
+    const auto [key, end] = KeysOf(*watch);
+    kw_caller caller = CallerOf(*watch);
+    caller.address = ToSlice(watch->caller->first.address);
+    visit(caller, key, end);
+  }
+}
+
 // From the last one on: in the place of one that ends comes the last, which was asked about already or is new.
 bool WatchHub::AskSome(size_t max, PermissionOf permission_of) {
   for (; max != 0; --max) {

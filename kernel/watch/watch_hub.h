@@ -104,6 +104,9 @@ class WatchHub {
   // Receives each batch of events, and returns the credit to take from the watch beyond their cost. May be empty.
   std::function<int64_t(uint64_t id, kw_admission_delivery* delivery)> on_events;
 
+  // Calls `visit` with the caller and the range of every open watch.
+  void VisitWatches(absl::FunctionRef<void(const kw_caller& caller, kw_slice key, kw_slice end)> visit) const;
+
   // ---- who may ----
   // `watch` has the caller, the range, KW_WATCH_ACCEPTS_CLOSED, and the first revision that has not been delivered.
   using PermissionOf = absl::FunctionRef<Outcome(const kw_watch& watch)>;

@@ -14,7 +14,8 @@ namespace keyway {
 inline constexpr std::string_view kTimesQuery = "?times";
 // Whether the member's store is partial. The answer is "1" or "0".
 inline constexpr std::string_view kPartialQuery = "?partial";
-// A report with the field "top", for administrators. The argument is the prefix depth as a digit.
+// A report with the field "top", for administrators. The argument is the prefix depth as a digit, and
+// optionally a key prefix that selects the clients.
 inline constexpr std::string_view kTopQuery = "top:";
 // A query of the recorder plugin. Its argument and answer are in lib/proto/etcd/flight_record.proto.
 inline constexpr std::string_view kRecordQuery = "?record";

@@ -24,6 +24,7 @@ namespace {
 
 constexpr uint32_t kTopRowsDefault = 10, kTopRowsMax = 50;
 constexpr uint32_t kTopDepthDefault = 2, kTopDepthMax = 4;
+constexpr size_t kTopPrefixBytesMax = 1000;  // A member's query has at most 1024 bytes.
 
 struct TopOptions {
   keywaypb::TopRequest::Order order;
@@ -226,7 +227,8 @@ Status AskTop(const keywaypb::TopRequest& from, Call* call) {
   keywayrecord::Query query;
   if (from.since_ms() == 0 && from.until_ms() == 0) {
     request->req.flags = KW_REQ_SERIALIZABLE;
-    request->metric_prefixes = call->Keep(std::string(kTopQuery) + std::to_string(depth));
+    request->metric_prefixes =
+        call->Keep(std::string(kTopQuery) + std::to_string(depth) + from.key_prefix().substr(0, kTopPrefixBytesMax));
   } else {
     if (depth != kTopDepthDefault) {
       return {KW_INVALID_ARGUMENT, "the record of the past has only prefixes of depth 2"};

@@ -115,7 +115,11 @@ function setAuthorization(headers, value) {
  * @param {string} token
  */
 export async function post(path, messages, signal, token = credentials.token) {
-  const headers = new Headers({ "Content-Type": "application/json" });
+  // The second field lets a view include the keys of closed prefixes, which the pages mark as such.
+  const headers = new Headers({
+    "Content-Type": "application/json",
+    "Grpc-Metadata-Keyway-Accept-Closed": "1",
+  });
   if (token) setAuthorization(headers, `Bearer ${token}`);
   if (credentials.proxySecret) headers.set("Keyway-Console-Secret", credentials.proxySecret);
   const body = messages
