@@ -36,6 +36,11 @@ class SettingsHost {
   virtual std::string BindSetting(const std::string& /*name*/, const std::string& value) const {
     return value;
   }
+  // [core] Returns the name under which `current` has the setting that this member calls `name`, or is to get it.
+  virtual std::string FindStoredName(const std::string& name, const ClusterSettings& /*current*/,
+                                     bool /*is_removal*/) const {
+    return name;
+  }
   // [core] Returns the kernel's options that this member would have with these settings.
   virtual LiveOptions PreviewOptions(const ClusterSettings& /*settings*/) const { return {}; }
   // [core] Returns the time since 1970, by which limits expire.

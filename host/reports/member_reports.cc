@@ -43,6 +43,9 @@ void MemberReports::Start(Answer answer) {
   if (prefixes.size() > kReportPrefixBytesMax) return answer.Fail(Failure(KW_DETAIL_REQUEST_TOO_LARGE));
   // An inspection changes nothing, and is authorized and audited as a read.
   if (prefixes.starts_with(kCloseQuery)) return answer.Fail(Failure(KW_DETAIL_PERMISSION_DENIED));
+  // The ranking consists of users and key prefixes, so it has no plain view.
+  if (prefixes.starts_with(kTopQuery) && parts_.kernel->MayHaveOldUsers())
+    return answer.Fail(Failure(KW_DETAIL_NO_LEADER));
   StartQuery(std::move(answer), prefixes, false);
 }
 
@@ -75,7 +78,7 @@ void MemberReports::StartTimes(Answer answer) {
 MemberReports::Rights MemberReports::FindRights(const kw_caller& caller) const {
   const KernelView& kernel = *parts_.kernel;
   if (caller.kind == KW_CALLER_INTERNAL) return Rights::kAdminView;
-  if (kernel.WithholdsReports() || auth::IsTokenAhead(kernel.users(), caller)) return Rights::kPlainView;
+  if (kernel.MayHaveOldUsers() || auth::IsTokenAhead(kernel.users(), caller)) return Rights::kPlainView;
   if (!kernel.users().is_enabled()) return Rights::kAdminView;
   const auth::Access access = kernel.GetAccess(caller);
   if (access({.right = auth::Right::kRoot}).ok()) return Rights::kAdminView;

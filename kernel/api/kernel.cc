@@ -51,10 +51,10 @@ void KernelView::VisitEnforcedPrefixes(std::string_view key,
 }
 
 bool KernelView::awaits_state() const {
-  return self_->awaits_data || self_->awaits_auth || service_->availability.MayHaveOldUsers();
+  return self_->awaits_data || self_->awaits_auth || service_->availability.ExpectsConfirmation();
 }
 
-bool KernelView::WithholdsReports() const { return service_->availability.WithholdsReports(); }
+bool KernelView::MayHaveOldUsers() const { return service_->availability.MayHaveOldUsers(); }
 
 Outcome KernelView::Authorize(const kw_request& request) const { return Permission(*state_, request); }
 
@@ -84,8 +84,8 @@ void DescribeSubject(const kw_request& request, const kw_reply* maybe_reply, kw_
   if (verb != nullptr && verb->about != nullptr) verb->about(request, maybe_reply, observed, touches);
 }
 
-void Kernel::ProposeRuleChange(Answer answer, std::string value) {
-  service_->proposals.Add(std::move(answer), {.change = std::move(value)});
+void Kernel::ProposeRuleChange(Answer answer, std::string value, std::string name) {
+  service_->proposals.Add(std::move(answer), {.change = std::move(value), .rule_name = std::move(name)});
 }
 
 void Kernel::RefuseInactive(const Feature& feature, Answer answer) {

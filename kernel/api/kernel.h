@@ -26,8 +26,9 @@ class Kernel : public KernelView {
   // ---- Clients' requests ----
   // An Answer is the duty to respond to one request. The host completes it, or returns it through one of these.
 
-  // Proposes a request that changes a rule, and responds when it is applied. A `value` replaces the requested one.
-  void ProposeRuleChange(Answer answer, std::string value = "");
+  // Proposes a request that changes a rule, and responds when it is applied. A `value` or a `name` replaces the
+  // requested one.
+  void ProposeRuleChange(Answer answer, std::string value = "", std::string name = "");
   // Fails the request, and explains that `feature` needs a newer cluster version.
   void RefuseInactive(const Feature& feature, Answer answer);
   // Starts the request again when the state is no longer partial.

@@ -65,7 +65,7 @@ class KernelView {
 
   // While a snapshot is being installed, the state is partial, and only members() and users() are complete.
   bool is_partial() const { return state_->is_partial; }
-  // Returns whether this member still waits for the cluster's data, for its initial users, or for a confirmation of them.
+  // Returns whether this member still waits for the cluster's data, for its initial users, or for a confirmation that is near.
   bool awaits_state() const;
   const mvcc::Mvcc& keys() const { return *state_->mvcc; }
   const LeaseTable& leases() const { return *state_->leases; }
@@ -82,8 +82,8 @@ class KernelView {
 
   // The kernel authorizes each request before the host sees it. Work that takes several steps repeats the check.
   Outcome Authorize(const kw_request& request) const;
-  // Returns whether users() may be too old to authorize access to this member's reports, because it has just started.
-  bool WithholdsReports() const;
+  // Returns whether users() may be outdated, because no quorum has confirmed this member's state since its start.
+  bool MayHaveOldUsers() const;
   // Returns the caller's rights. This and the next function require that authentication is enabled.
   auth::Access GetAccess(const kw_caller& caller) const { return {users(), leases(), caller}; }
   // Returns a range that the caller may read and that holds `key`, or else the next one after `key`, or null.

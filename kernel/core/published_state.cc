@@ -6,6 +6,7 @@
 
 #include "kernel/base/executor.h"
 #include "kernel/replica/recovery.h"
+#include "kernel/service/users/initial_auth.h"
 
 namespace keyway::core {
 namespace {
@@ -61,7 +62,7 @@ void PublishedState::Update() {
   Store<uint64_t>(&state_.no_space, upkeep.HasAlarm(KW_ALARM_NO_SPACE) ? 1 : 0);
   UpdateLeader();
   if (parts_.self->awaits_data && HasAwaitedData()) parts_.self->awaits_data = false;
-  if (state_.serving == 0 && !parts_.self->awaits_auth) UpdateServing();
+  if (state_.serving == 0 && (!parts_.self->awaits_auth || HasRootUser(*parts_.state))) UpdateServing();
 }
 
 // Most clients take a learner's refusal as final, so a member that may be a voter must not appear to be a learner. Raft
@@ -127,6 +128,7 @@ bool PublishedState::IsStillJoining() const {
 void PublishedState::UpdateServing() {
   const raft::Raft& raft = *parts_.raft;
   if (confirmed_ != 0) {
+    if (parts_.self->awaits_auth) return RefuseStartWithoutAuth(parts_.self);
     // The leader promotes a learner by what it has acknowledged, and a ready one is expected to qualify.
     const bool is_acknowledged = raft.IsVoter() || raft.durable_index() >= confirmed_;
     if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsStillJoining()) StartServing();

@@ -39,6 +39,7 @@ struct Chosen {
   int64_t lease = 0, ttl_s = 0;
   std::string change;     // Encoded, of members or of users.
   bool is_alone = false;  // It is of members: the leader checks it, and it is an entry of its own.
+  std::string rule_name;  // If it is not empty, it replaces the name in a request that changes a rule.
 };
 // By this.
 struct Chooser {

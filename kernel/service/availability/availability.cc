@@ -41,8 +41,6 @@ constexpr int64_t kLongLeaseElections = 15;
 
 // A starting member hears a leader within this time, even if the others have to elect one first.
 constexpr uint64_t kLeaderSearchElections = 2;
-// A member that knows that it is behind waits longer, because a narrow link can hide the leader for a while.
-constexpr uint64_t kLostLeaderElections = 30;
 
 constexpr uint64_t kContactTicks = 2;  // A heartbeat is due in every tick.
 
@@ -76,6 +74,23 @@ bool IsReport(const kw_request& request) {
     return AsKind<kw_failover_request>(request).action == KW_FAILOVER_STATUS;
   return request.kind == KW_REQ_STATUS || request.kind == KW_REQ_MEMBER_LIST ||
          request.kind == KW_REQ_INSPECT_CLUSTER;
+}
+
+// Returns whether logins, diagnosis or a failover need the request while there is no quorum. None of these reveals a key,
+// except to the administrator of a fenced member, who saves its unreplicated writes.
+bool IsNeededInOutage(const kw_request& request) {
+  switch (request.kind) {
+    case KW_REQ_USER_SECRET:
+    case KW_REQ_AUTH_STATUS:
+    case KW_REQ_WHO_AM_I:
+    case KW_REQ_CLUSTER_VERSION:
+    case KW_REQ_REVISION_TIMES:
+    case KW_REQ_RULE_LIST:
+    case KW_REQ_FAILOVER:
+      return true;
+    default:
+      return false;
+  }
 }
 
 }  // namespace
@@ -119,7 +134,6 @@ void Availability::OnRaftMessage(const raft::Message& message) {
   if (message.kind == raft::MessageKind::kHeartbeat && message.term >= parts_.raft->term()) {
     leader_applied_index_ = message.index;
     is_auth_off_at_leader_ = message.forced;
-    was_behind_leader_ = message.index > parts_.raft->applied_index();
   }
 }
 
@@ -226,31 +240,39 @@ std::string Availability::Describe() const {
   return std::string("etcdserver: member is impaired: ") + kImpairmentTexts[why].cause;
 }
 
-bool Availability::IsConfirmationExpected() const {
-  if (parts_.raft == nullptr || !parts_.self->fence.empty() || parts_.damage->IsCorrupt()) return false;
-  const raft::Raft& raft = *parts_.raft;
-  const uint64_t elections = was_behind_leader_ ? kLostLeaderElections : kLeaderSearchElections;
-  if (detector_.leaderless_ticks() < elections * parts_.self->config.election_ticks) {
-    return !is_auth_off_at_leader_;  // Without authentication, there is no access to decide.
-  }
-  // The log may have a change of users that this member applied before a crash.
-  return raft.applied_index() < raft.commit_index() && !parts_.state->is_partial &&
-         parts_.damage->what().empty();
+bool Availability::NeedsConfirmation() const {
+  // Without authentication, there is no access to decide.
+  if (parts_.raft == nullptr || is_auth_off_at_leader_) return false;
+  // A sole voter is its own quorum, even if damage or a full disk keeps it from committing an entry.
+  const bool is_sole_voter = parts_.raft->IsVoter() && parts_.raft->configuration().voters.size() == 1;
+  return !is_sole_voter || ExpectsConfirmation();
 }
 
-bool Availability::WithholdsReports() const {
-  return MayHaveOldUsers() && parts_.raft->role() == raft::Role::kFollower && parts_.raft->leader() != 0;
+bool Availability::ExpectsConfirmation() const {
+  if (is_confirmed_ || is_auth_off_at_leader_ || parts_.raft == nullptr) return false;
+  if (!parts_.self->fence.empty() || parts_.damage->IsCorrupt()) return false;
+  if (detector_.leaderless_ticks() < kLeaderSearchElections * parts_.self->config.election_ticks) return true;
+  // The log may have a change of users that this member applied before a crash.
+  return parts_.raft->applied_index() < parts_.raft->commit_index() && !parts_.state->is_partial &&
+         parts_.damage->what().empty();
 }
 
 bool Availability::NeedsOwnUsers(const kw_request& request, const Verb& verb) const {
   // A plugin's own request needs no permission, but a plugin checks passwords and tokens against a user's secret.
   if (request.caller.kind == KW_CALLER_INTERNAL && request.kind != KW_REQ_USER_SECRET) return false;
-  return IsServedLocally(request, verb) && (IsReport(request) ? WithholdsReports() : MayHaveOldUsers());
+  if (!IsServedLocally(request, verb)) return false;
+  // A report of this member's condition need not wait while it looks for a leader.
+  if (IsReport(request)) {
+    return ExpectsConfirmation() && parts_.raft->role() == raft::Role::kFollower &&
+           parts_.raft->leader() != 0;
+  }
+  return IsNeededInOutage(request) ? ExpectsConfirmation() : MayHaveOldUsers();
 }
 
 bool Availability::NeedsCluster(const kw_request& request, const Verb& verb) const {
   if (!IsServedLocally(request, verb)) return true;
-  if (parts_.raft->leader() != 0 && AwaitsConfirmation(request, verb)) return true;
+  const bool is_seeking_leader = parts_.raft->leader() == 0 && ExpectsConfirmation();
+  if (!is_seeking_leader && AwaitsConfirmation(request, verb)) return true;
   // A client that has a choice gets no keys from a member that is about to replace them with much newer ones.
   const bool is_outdated =
       parts_.state->is_partial || (parts_.self->node.serving == 0 && parts_.raft->leader() != 0);
@@ -282,6 +304,10 @@ Outcome Availability::CheckRequest(const kw_request& request, const Verb& verb) 
   }
   if (parts_.raft == nullptr)
     return Failure(IsRedirectable(request) ? KW_DETAIL_IMPAIRED : KW_DETAIL_NO_LEADER);
+  // A member that cannot apply its log is never confirmed.
+  const bool is_stuck = parts_.damage->is_incomplete() || parts_.damage->is_apply_stuck();
+  if (is_stuck && parts_.damage->IsCorrupt() && AwaitsConfirmation(request, verb))
+    return Failure(KW_DETAIL_CORRUPT);
   if (!IsRedirectable(request) || CanServe()) return {};
   if (!NeedsCluster(request, verb) || CanRelayToLeader(request) || CanAwaitLeader(request)) return {};
   // No other member is ahead of a starting leader. A damaged member never finishes its start.
@@ -302,6 +328,7 @@ bool Availability::IsStatusOutdated() const {
 
 bool Availability::RefusesWatch(bool is_redirectable) const {
   if (parts_.self->awaits_data || parts_.self->awaits_auth || reason() == KW_IMPAIRED_FENCED) return true;
+  if (MayHaveOldUsers() && (parts_.self->failed() || (is_redirectable && !ExpectsConfirmation()))) return true;
   return is_redirectable && !CanServe() && !MayAwaitElection(reason());
 }
 

@@ -84,13 +84,12 @@ class Availability {
   Outcome CheckRequest(const kw_request& request, const Verb& verb) const;
   // Returns whether Status would report a revision or a term that this member is about to leave far behind.
   [[nodiscard]] bool IsStatusOutdated() const;
-  // Returns whether this member must not decide any access by its own users, because they may have changed while it was
-  // down. That ends when a quorum has confirmed its state. A member that finds no leader uses the users that it has, so
-  // that a recovery can save its data.
-  [[nodiscard]] bool MayHaveOldUsers() const { return !is_confirmed_ && IsConfirmationExpected(); }
-  // The same for reports of this member's condition, which need not wait while it looks for a leader.
-  [[nodiscard]] bool WithholdsReports() const;
-  // Returns whether the request has to wait for that reason. Other requests are authorized on a newer state anyway.
+  // Returns whether this member must not reveal data by its own users, because they may have changed while it was down.
+  // That ends only when a quorum has confirmed its state, or the leader has said that authentication is off.
+  [[nodiscard]] bool MayHaveOldUsers() const { return !is_confirmed_ && NeedsConfirmation(); }
+  // Returns whether that is likely to end soon. Logins and diagnosis wait only that long, because an outage needs them.
+  [[nodiscard]] bool ExpectsConfirmation() const;
+  // Returns whether the request has to wait for the confirmation. Other requests are authorized on a newer state anyway.
   [[nodiscard]] bool AwaitsConfirmation(const kw_request& request, const Verb& verb) const {
     return !is_confirmed_ && NeedsOwnUsers(request, verb);
   }
@@ -115,7 +114,7 @@ class Availability {
   [[nodiscard]] bool CanAwaitLeader(const kw_request& request) const;
   [[nodiscard]] bool HasLeader() const;
   [[nodiscard]] bool IsCutOff() const;
-  [[nodiscard]] bool IsConfirmationExpected() const;
+  [[nodiscard]] bool NeedsConfirmation() const;
   [[nodiscard]] bool NeedsOwnUsers(const kw_request& request, const Verb& verb) const;
   [[nodiscard]] bool NeedsCluster(const kw_request& request, const Verb& verb) const;
 
@@ -125,8 +124,7 @@ class Availability {
   uint64_t leader_applied_index_ = 0;
   bool is_confirmed_ = true;
   bool is_auth_off_at_leader_ = false;
-  bool was_behind_leader_ = false;  // By the last heartbeat. The loss of the leader does not reset it.
-  size_t unstored_bytes_ = 0;       // At the last tick.
+  size_t unstored_bytes_ = 0;  // At the last tick.
   uint64_t slowness_ = 0;
   uint64_t impaired_ticks_ = 0;
   uint64_t fsync_since_ms_ = 0;

@@ -12,6 +12,7 @@ void EncodeRuleChange(const ProposalSource& source, const kw_request& request, c
                       std::string* out) {
   RuleChange change = ReadRuleChange(request);
   if (!chosen.change.empty()) change.rule.value = ToSlice(chosen.change);
+  if (!chosen.rule_name.empty()) change.rule.name = ToSlice(chosen.rule_name);
   EncodeRuleProposal(source, change.rule, change.is_removal, out);
 }
 

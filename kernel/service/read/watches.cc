@@ -58,7 +58,7 @@ void Watches::Open(uint64_t id, const kw_watch& watch) {
   HeldWatch& held = held_[id];
   held = {watch, std::string(ToView(caller.name)),
           std::string(ToView({caller.address.ptr, caller.address.len + caller.trace_bytes})),
-          std::string(ToView(watch.key)), std::string(ToView(watch.end))};
+          std::string(ToView(watch.key)), std::string(ToView(watch.end)), parts_.self->now_ms()};
   held.watch.caller.name = ToSlice(held.caller);
   held.watch.caller.address.ptr = ToSlice(held.address).ptr;
   held.watch.key = ToSlice(held.key);
@@ -66,10 +66,20 @@ void Watches::Open(uint64_t id, const kw_watch& watch) {
 }
 
 void Watches::ReviewHeld() {
+  // An etcd that starts without a quorum leaves connections unanswered, and gRPC gives up on one after 20 seconds.
+  constexpr uint64_t kLeaderlessHoldMs = 30'000;
+  const bool is_leaderless = !parts_.availability->ExpectsConfirmation();
   for (auto at = held_.begin(); at != held_.end();) {
-    const bool stays = MustHold(at->second.watch);
-    if (!stays) OpenNow(at->first, at->second.watch);
-    at = stays ? std::next(at) : held_.erase(at);
+    const HeldWatch& held = at->second;
+    if (!MustHold(held.watch)) {
+      OpenNow(at->first, held.watch);
+    } else if (is_leaderless && held.since_ms + kLeaderlessHoldMs <= parts_.self->now_ms()) {
+      hub_->Open(at->first, held.watch, Failure(KW_DETAIL_STOPPED));
+    } else {
+      ++at;
+      continue;
+    }
+    at = held_.erase(at);
   }
 }
 
