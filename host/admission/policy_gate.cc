@@ -229,13 +229,13 @@ int32_t PolicyGate::AskPolicy(const CheckPtr& check, const Users& users) {
   query.deadline_ns = std::min(check->deadline_ns, LoadDeadline(check->request));
 
   check->awaits = Check::Awaits::kPolicy;
-  check->decision = {.size = sizeof(kw_policy_decision)};
+  const Role<kw_admission>& role = policies_[check->policy].role;
+  check->decision = {.size = sizeof(kw_policy_decision), .lifetime_ns = role.unset_lifetime_ns()};
   check->completion.ctx = check.get();
   check->completion.done = [](kw_completion* completion, int32_t code, const kw_error* error) {
     Wake(static_cast<Check*>(completion->ctx), code, error);
   };
   check->self = check;
-  const Role<kw_admission>& role = policies_[check->policy].role;
   const int32_t code =
       role.table.authorize(role.plugin, &query, &check->decision, &check->completion, &check->error);
   if (code != KW_PENDING) check->self = nullptr;
@@ -244,8 +244,9 @@ int32_t PolicyGate::AskPolicy(const CheckPtr& check, const Users& users) {
 
 bool PolicyGate::AcceptAnswer(Check* check, int32_t code) {
   if (code == KW_OK) {
+    const bool has_lifetime = check->decision.lifetime_ns != policies_[check->policy].role.unset_lifetime_ns();
     check->SelectNextQuestion();
-    if (check->watch != nullptr && check->decision.lifetime_ns != 0) {
+    if (check->watch != nullptr && has_lifetime) {
       const uint64_t lifetime_ns =
           std::clamp(check->decision.lifetime_ns, kRecheckIntervalNsMin, kNeverNs / 2);
       check->watch_due_ns = std::min(check->watch_due_ns, clock_->MonoNs() + lifetime_ns);

@@ -295,6 +295,12 @@ class AuthenticationCall final : public ChainedCall {
   }
 
   bool AcceptIdentity() {
+    if (identity_.is_expired) return RefuseIdentity("expired: the credential's lifetime has ended");
+    if (link().is_suspended) {
+      return RefuseIdentity(
+          "other: this member cannot apply a cluster setting of the authenticator. An administrator can find "
+          "it with `keywayctl settings list`");
+    }
     const std::string& name = identity_.name;
     if (!identity_.is_external) return WriteResult(name.empty() ? KW_CALLER_ANONYMOUS : KW_CALLER_USER, name);
     if (arguments_.maybe_client == nullptr) {
@@ -456,12 +462,14 @@ bool AuthenticatorChain::Remove(const Role<kw_authenticator>* role) {
   return runner->Stop();
 }
 
-void AuthenticatorChain::SetOptions(const Role<kw_authenticator>* role, const Options& options) {
+void AuthenticatorChain::SetOptions(const Role<kw_authenticator>* role, const Options& options,
+                                    bool is_suspended) {
   const std::lock_guard lock(mutex_);
   for (auto& link : links_) {
     if (link->role != role) continue;
     AuthenticatorLink changed = *link;
     changed.ReadOptions(options);
+    changed.is_suspended = is_suspended;
     link = std::make_shared<const AuthenticatorLink>(std::move(changed));
   }
 }

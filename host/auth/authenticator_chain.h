@@ -31,6 +31,7 @@ struct AuthenticatorLink {
   IdentityMapping mapping;
   uint64_t login_timeout_ns = 30'000'000'000;  // A plugin without login() has no option for it.
   uint64_t session_lifetime_max_ns = 86'400'000'000'000;
+  bool is_suspended = false;  // The rules in force may admit identities that the cluster has revoked.
 };
 
 // Any thread may call it; it has one mutex.
@@ -46,7 +47,7 @@ class AuthenticatorChain {
   // Returns false if the plugin is still checking a password, and so must not be stopped.
   bool Remove(const Role<kw_authenticator>* role);
   // Replaces the rules of an authenticator. Authentications that have begun finish with the previous rules.
-  void SetOptions(const Role<kw_authenticator>* role, const Options& options);
+  void SetOptions(const Role<kw_authenticator>* role, const Options& options, bool is_suspended = false);
   // While `are_rules_current` returns false, tokens and passwords of external identities get UNAVAILABLE. It is called
   // with the mutex held. An empty function removes the condition.
   void SetGate(std::function<bool()> are_rules_current);

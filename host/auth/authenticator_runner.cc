@@ -41,6 +41,7 @@ struct AuthenticatorRunner::Call : std::enable_shared_from_this<Call> {
       slice->ptr = reinterpret_cast<const uint8_t*>(std::exchange(at, at + slice->len));
     }
     principal.size = sizeof principal;
+    principal.lifetime_ns = runner->role_.unset_lifetime_ns();
     principal.groups = &group_writer;
     principal.session = &session_writer;
   }
@@ -78,7 +79,7 @@ struct AuthenticatorRunner::Call : std::enable_shared_from_this<Call> {
     const kw_login login = {sizeof(kw_login), 0,      evidence.primary, evidence.secondary,
                             evidence.address, left_ns};
     const kw_writer name_writer = {this, &Call::WriteName};
-    kw_login_result result = {sizeof(kw_login_result), 0, &name_writer, &group_writer, 0};
+    kw_login_result result = {sizeof(kw_login_result), 0, &name_writer, &group_writer, principal.lifetime_ns};
     const int32_t code = runner->role_.table.login(runner->role_.plugin, &login, &result, error);
     if (code == KW_PENDING) return Fail(error, KW_INTERNAL, "login() returned KW_PENDING");
     if (identity.name.empty()) identity.name = ToView(evidence.primary);
@@ -93,7 +94,10 @@ struct AuthenticatorRunner::Call : std::enable_shared_from_this<Call> {
     identity.is_external = (principal.flags & KW_PRINCIPAL_EXTERNAL) != 0;
     identity.shown_at = principal.shown_at;
     identity.holds_ns = principal.holds_ns;
-    identity.lifetime_ns = principal.lifetime_ns;
+    if (principal.lifetime_ns != runner->role_.unset_lifetime_ns()) {
+      identity.lifetime_ns = principal.lifetime_ns;
+      identity.is_expired = principal.lifetime_ns == 0;
+    }
     *out = std::move(identity);
     return identity_bytes <= kIdentityBytesMax;
   }

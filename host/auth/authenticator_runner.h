@@ -26,7 +26,9 @@ struct ProvenIdentity {
   std::string name;
   std::vector<std::string> groups;
   bool has_all_groups = true;
-  uint64_t shown_at = 0, holds_ns = 0, lifetime_ns = 0;
+  uint64_t shown_at = 0, holds_ns = 0;
+  uint64_t lifetime_ns = 0;  // It is 0 if the plugin has named none.
+  bool is_expired = false;   // The plugin has named a lifetime of 0.
   std::string session;
   bool is_session_too_long = false;  // The last write to `session` did not fit.
 };

@@ -468,6 +468,7 @@ absl::Status PluginSet::TakeTables(Instance* instance) {
   absl::Status taken = absl::OkStatus();
   auto complete = [&](auto& role) {
     role.plugin = instance->plugin;
+    role.abi_minor = instance->descriptor->abi_minor;
     taken = CompleteTable(given, &role.table);
   };
   if (kind == "storage") complete(store_);
@@ -622,8 +623,14 @@ absl::Status PluginSet::Recreate(Instance* instance) {
   return CreateOne(instance);
 }
 
+void PluginSet::SuspendAuthenticator(size_t index, bool is_suspended) {
+  Instance& instance = instances_[index];
+  if (std::exchange(instance.is_suspended, is_suspended) != is_suspended) RefreshIdentities(instance);
+}
+
 void PluginSet::RefreshIdentities(const Instance& authenticator) {
-  services_.authenticators.SetOptions(&authenticator.authenticator, authenticator.options);
+  services_.authenticators.SetOptions(&authenticator.authenticator, authenticator.options,
+                                      authenticator.is_suspended);
   for (const Instance& api : instances_) {
     if (api.section->kind != "api" || !api.is_started || api.live.plugin == nullptr) continue;
     End(api, "identities_changed", api.live.table.identities_changed);

@@ -61,6 +61,8 @@ class PluginSet {
   // Gives that plugin options that have passed CheckOptions(). After an error it has its previous ones. A running plugin
   // receives them through keyway/live.h, and one that has not started is created again.
   absl::Status Reconfigure(size_t index, Options options);
+  // While the running authenticator of config.plugins[index] is suspended, the host refuses the identities that it proves.
+  void SuspendAuthenticator(size_t index, bool is_suspended);
   bool IsStarted(size_t index) const { return instances_[index].is_started; }
   const kw_descriptor& DescriptorOf(size_t index) const { return *instances_[index].descriptor; }
   // Returns the schema of that plugin, which is empty if it could not be loaded.
@@ -92,6 +94,7 @@ class PluginSet {
     std::unique_ptr<PluginStack> stack;  // NULL without wrappers. Otherwise `plugin` is the outermost one.
     kw_plugin* plugin = nullptr;
     Role<kw_authenticator> authenticator;        // Of an [auth].
+    bool is_suspended = false;                   // Likewise.
     Role<kw_request_observer> request_observer;  // Of an [[observer]].
     Role<kw_http_handler> http_handler;          // Of an [[http]].
     Role<kw_admission> admission;                // Of an [[admission]].

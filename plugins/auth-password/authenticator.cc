@@ -250,7 +250,8 @@ int32_t Authenticator::AnswerToken(const kw_evidence& evidence, kw_principal* ou
   }
   out->shown_at = user.revision;
   out->holds_ns = user.holds_ns;
-  if (out->size > offsetof(kw_principal, lifetime_ns)) out->lifetime_ns = user.lifetime_ns;
+  if (out->size > offsetof(kw_principal, lifetime_ns) && user.lifetime_ns != 0)
+    out->lifetime_ns = user.lifetime_ns;
   return KW_OK;
 }
 

@@ -23,9 +23,11 @@ int32_t ReadLoginIdentity(const nlohmann::json& result, kw_login_result* out, kw
   ServiceIdentity identity;
   const std::string reason = ParseIdentity(result, &identity);
   if (!reason.empty()) return FailInvalidResult(error, reason);
+  if (identity.lifetime_ns == 0U)
+    return Fail(error, KW_UNAUTHENTICATED, "expired: the webhook service gave the login no lifetime");
   if (identity.name.has_value()) out->name->write(out->name->self, Slice(*identity.name));
   for (const std::string& group : identity.groups) out->groups->write(out->groups->self, Slice(group));
-  out->lifetime_ns = identity.lifetime_ns;
+  if (identity.lifetime_ns.has_value()) out->lifetime_ns = *identity.lifetime_ns;
   return KW_OK;
 }
 
@@ -43,13 +45,11 @@ std::string ParseIdentity(const nlohmann::json& result, ServiceIdentity* out) {
   if (!groups.is_null() && (!groups.is_array() || !std::all_of(groups.begin(), groups.end(), is_string))) {
     return "\"groups\" must be an array of strings";
   }
-  if (!seconds.is_null() && (!seconds.is_number() || seconds.get<double>() < 0)) {
-    return "\"lifetime_seconds\" must be a number that is not negative";
-  }
+  if (!seconds.is_null() && !seconds.is_number()) return "\"lifetime_seconds\" must be a number";
   if (name.is_string()) out->name = name.get<std::string>();
   for (const nlohmann::json& group : groups) out->groups.push_back(group.get<std::string>());
   if (seconds.is_number()) {
-    out->lifetime_ns = static_cast<uint64_t>(std::min(seconds.get<double>(), kSessionSecondsMax) * 1e9);
+    out->lifetime_ns = static_cast<uint64_t>(std::clamp(seconds.get<double>(), 0.0, kSessionSecondsMax) * 1e9);
   }
   return "";
 }

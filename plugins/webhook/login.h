@@ -16,7 +16,7 @@ namespace keyway::webhook {
 struct ServiceIdentity {
   std::optional<std::string> name;
   std::vector<std::string> groups;
-  uint64_t lifetime_ns = 0;  // 0 if the service has named none.
+  std::optional<uint64_t> lifetime_ns;  // 0 means that the credential has expired.
 };
 
 // Reads the result of an accepted login or token. Returns an error text, or an empty one.

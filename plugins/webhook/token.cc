@@ -95,9 +95,9 @@ struct TokenCall final : DecisionCall {
       return {.error = "\"name\" must be a string of 1 to 248 bytes without #sha256:"};
     }
     owner->groups = std::move(identity.groups);
-    if (!result.contains("lifetime_seconds") || result["lifetime_seconds"].is_null()) return parsed;
-    owner->expires_ns = asked_ns + identity.lifetime_ns;
-    parsed.cache_ns_max = std::min(parsed.cache_ns_max, identity.lifetime_ns);
+    if (!identity.lifetime_ns.has_value()) return parsed;
+    owner->expires_ns = asked_ns + *identity.lifetime_ns;
+    parsed.cache_ns_max = std::min(parsed.cache_ns_max, *identity.lifetime_ns);
     return parsed;
   }
 

@@ -116,11 +116,12 @@ typedef struct kw_policy_query {
   uint64_t deadline_ns; /* At most 5 seconds away. Without an answer by then, the host refuses. */
 } kw_policy_query;
 
-/* The host sets `size`, and zeroes the other fields. */
+/* The host sets all fields. */
 typedef struct kw_policy_decision {
   uint32_t size, reserved;
-  /* After this time, but at most once a second, the host asks again about an open watch. With 0, it asks again only when
-   * policy_version() or the cluster's users change. */
+  /* After this time, but at most once a second, the host asks again about an open watch. If the plugin leaves the host's
+   * value, it asks again only when policy_version() or the cluster's users change. 0 means the same only if the plugin's
+   * descriptor names an ABI before 1.8. */
   uint64_t lifetime_ns;
 } kw_policy_decision;
 

@@ -44,7 +44,9 @@ typedef struct kw_principal {
   /* Since 1.2. These fields belong to the result of kw_authenticator.authenticate(). Check `size` first, for
    * example with kw_mark_external(). */
   uint32_t flags, reserved; /* KW_PRINCIPAL_ */
-  uint64_t lifetime_ns;     /* TOKEN: it expires after this time, and open streams end then. 0: never */
+  /* TOKEN: it expires after this time, and open streams end then. Leave the host's value for a token that never expires.
+   * 0 means that it has expired, or that it never does if the plugin's descriptor names an ABI before 1.8. */
+  uint64_t lifetime_ns;
   const kw_writer *groups;  /* [done] set by the host. EXTERNAL: call write() once for each group */
   /* [done] set by the host. PASSWORD with EXTERNAL: write a session token of at most 2040 bytes, which this
    * authenticator accepts as TOKEN on every member, with the same groups. With login(), the host does this. */
@@ -116,7 +118,9 @@ typedef struct kw_login_result {
   uint32_t size, reserved;
   const kw_writer *name;   /* the directory's spelling of the name; without a write(), kw_login.name is used */
   const kw_writer *groups; /* call write() once for each group; the login fails beyond 1 MiB in all */
-  uint64_t lifetime_ns;    /* of the session; 0: one hour. The option session_lifetime_max limits it */
+  /* Of the session. The option session_lifetime_max limits it. Leave the host's value for one hour. 0 means that the
+   * credentials have expired, or one hour if the plugin's descriptor names an ABI before 1.8. */
+  uint64_t lifetime_ns;
 } kw_login_result;
 
 enum { KW_TLS_REQUIRE_PEER_CERTIFICATE = 1 };

@@ -37,7 +37,8 @@ typedef struct kw_http_response {
   kw_slice content_type; /* required */
   kw_slice body;
   /* If not empty, the fields above are ignored, and the API plugin serves the request as if it had been sent to this
-   * path of its JSON API, such as "/v3/kv/range". Without a token, the client's certificate names the caller. */
+   * path of its JSON API, such as "/v3/kv/range". The client's certificate names a caller without a token only if
+   * the operator has allowed that, because it may be the certificate of a reverse proxy. */
   kw_slice forward_to;
 } kw_http_response;
 

@@ -796,7 +796,8 @@ typedef struct kw_kernel {
   void (*watch_close)(const kw_host *host, uint64_t watch_id);
   const kw_node_state *(*state)(const kw_host *host); /* [any] [inst] */
   /* [any] Writes one JSON object: the plugins of this node and their effective options, those with a
-   * secret masked. For people and tools; its fields only grow. */
+   * secret masked. For people and tools; its fields only grow. The call names no caller, so the options are left out unless
+   * authentication is known to be disabled. The role root finds them in the reports of KW_REQ_INSPECT_CLUSTER. */
   int32_t (*plugins)(const kw_host *host, kw_writer *writer);
   /* [any] Keeps an event's `record` or `prev` (whole, not absent) beyond its delivery, until release_record() was
    * called as often. For events that wait for a slow client: whoever waits, there is one copy. */

@@ -62,7 +62,7 @@ pub struct ExternalIdentity {
     pub groups: Vec<String>,
     /// For a token: how long a connection may cache this result.
     pub holds: Duration,
-    /// For a token: the time until it expires. Open streams end then.
+    /// For a token: the time until it expires. Open streams end then. Zero means that it has expired.
     pub lifetime: Option<Duration>,
     /// For a password: a token of at most 2040 bytes, which this plugin accepts on every member.
     pub session: Option<String>,
@@ -199,7 +199,9 @@ impl Question {
         out.flags = KW_PRINCIPAL_EXTERNAL;
         out.len = fill(&mut out.name, &who.name);
         out.holds_ns = nanos(who.holds);
-        out.lifetime_ns = who.lifetime.map_or(0, |time| nanos(time).max(1));
+        if let Some(lifetime) = who.lifetime {
+            out.lifetime_ns = nanos(lifetime);
+        }
         self.completion.end(Ok(()));
     }
 }

@@ -53,6 +53,7 @@ pub struct Identity {
     /// The groups that it belongs to.
     pub groups: Vec<String>,
     /// The lifetime of the session, by default one hour. The option `session_lifetime_max` limits it.
+    /// Zero means that the credentials have expired, and the host refuses the login.
     pub lifetime: Option<Duration>,
 }
 
@@ -105,8 +106,10 @@ impl<P: Login> Thunks<P> {
                 let identity = decide(own, bytes(given.name), bytes(given.password), bytes(given.address), timeout)?;
                 write(out.name, &identity.name)?;
                 identity.groups.iter().try_for_each(|group| write(out.groups, group))?;
-                let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX).max(1);
-                out.lifetime_ns = identity.lifetime.map_or(0, nanos);
+                if let Some(lifetime) = identity.lifetime {
+                    // The host presets u64::MAX, which selects the default.
+                    out.lifetime_ns = u64::try_from(lifetime.as_nanos()).unwrap_or(u64::MAX).min(u64::MAX - 1);
+                }
                 Ok(())
             })
         }
