@@ -35,7 +35,8 @@ void WatchProgress(const kw_host* host, const kw_watch_sink* sink, const uint64_
 void WatchClose(const kw_host* host, uint64_t watch_id) noexcept { PolicyOf(host).CloseWatch(watch_id); }
 const kw_node_state* State(const kw_host* host) noexcept { return NodeOf(host).state(); }
 int32_t Plugins(const kw_host* host, kw_writer* writer) noexcept {
-  const std::string text = InventoryJson(PluginHost::From(host).services().ReadInventory());
+  const NodeServices& services = PluginHost::From(host).services();
+  const std::string text = InventoryJson(services.ReadInventory(), services.is_everyone_admin.load());
   return writer->write(writer->self, {reinterpret_cast<const uint8_t*>(text.data()), text.size()});
 }
 void HoldRecord(const kw_host*, kw_slice record) noexcept { SharedBytes::Hold(record); }

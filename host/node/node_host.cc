@@ -160,6 +160,12 @@ void NodeHost::UpdateAdmission() {
   deps_.gate->SetAdministrators(std::move(administrators));
 }
 
+void NodeHost::PublishAuthState() const {
+  const bool is_disabled = kernel_.has_raft() && !kernel_.users().is_enabled() && !kernel_.is_partial() &&
+                           !kernel_.awaits_state() && !kernel_.MayHaveOldUsers();
+  if (deps_.is_everyone_admin->load() != is_disabled) deps_.is_everyone_admin->store(is_disabled);
+}
+
 void NodeHost::UpdatePolicyUsers() {
   admission::PolicyGate& policy = deps_.gate->policy();
   if (!policy.has_policies() || !kernel_.has_raft()) return;
@@ -219,6 +225,7 @@ void NodeHost::FollowClosedPrefixes() {
 void NodeHost::OnTurnEnd(bool is_last) {
   if (is_last) wakeup_probe_.Stop();
   reporter_.OnTurnEnd(is_last);
+  PublishAuthState();
   UpdatePolicyUsers();
   if (is_last || !kernel_.has_raft() || kernel_.identity().member_id == 0) return;
   times::ApplyProgress progress = CollectApplyProgress(kernel_);
@@ -265,6 +272,7 @@ void NodeHost::OnRequestEnded(const kw_request& request, Outcome outcome, const 
                                      request.kind == KW_REQ_AUTH_DISABLE ||
                                      request.kind == KW_REQ_USER_GRANT_ROLE;
   if (may_add_administrator && outcome.ok()) UpdateAdmission();
+  if (request.kind == KW_REQ_AUTH_ENABLE) PublishAuthState();
   UpdatePolicyUsers();
 }
 

@@ -4,6 +4,7 @@
 // or a plugin. It belongs to the core thread.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <optional>
 #include <utility>
@@ -37,6 +38,7 @@ class NodeHost final : public PolicyHost {
     Vitals* vitals;
     const RecorderSlot* recorder;
     const ConnectionSources* connections;
+    std::atomic<bool>* is_everyone_admin;
   };
   NodeHost(const Kernel& kernel, const Dependencies& dependencies);
 
@@ -83,6 +85,7 @@ class NodeHost final : public PolicyHost {
   void UpdateAdmission();
   // Passes changes of the users' roles to the access policies.
   void UpdatePolicyUsers();
+  void PublishAuthState() const;
 
   const Dependencies deps_;
   ActivityMeter activity_;

@@ -58,8 +58,12 @@ RunningNode::RunningNode(const Config& config, core::CoreConfig core, const Plug
              services->metrics) {
   presenter.AddReportField("inventory",
                            CacheField([services] { return services->inventory_version.load(); },
-                                      [services](bool) { return InventoryJson(services->ReadInventory()); }));
-  presenter.AddReportField("node_options", [json = FormatNodeOptionsJson(config)](bool) { return json; });
+                                      [services](bool is_for_admin) {
+                                        return InventoryJson(services->ReadInventory(), is_for_admin);
+                                      }));
+  presenter.AddReportField("node_options", [json = FormatNodeOptionsJson(config)](bool is_for_admin) {
+    return is_for_admin ? json : "[]";
+  });
   presenter.AddReportField("settings",
                            CacheField([live] { return live->view_version(); },
                                       [live](bool is_for_admin) { return live->ViewJson(is_for_admin); }));
@@ -87,7 +91,7 @@ core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& 
                                          NodeServices* services, LiveConfig* live) {
   const core::NodeHost::Dependencies host = {
       live,    services->clock,     maybe_observers.get(), &presenter, &time_keeper, &gate, &memory,
-      &vitals, &services->recorder, &services->connections};
+      &vitals, &services->recorder, &services->connections, &services->is_everyone_admin};
   core::CoreDeps deps = CoreDepsOf(plugins, *services);
   deps.measure_store_space = MakeStoreSpaceGauge(config, plugins.PluginOptions());
   deps.make_host = [host](const core::Kernel& kernel) {

@@ -63,6 +63,8 @@ struct NodeServices {
   mutable std::mutex inventory_mutex;
   PluginInventory inventory;
   std::atomic<uint64_t> inventory_version = 0;
+  // It is true while authentication is known to be disabled. The core thread sets it.
+  std::atomic<bool> is_everyone_admin = false;
   // The handlers of the [[http]] sections; set before an API plugin starts.
   std::vector<kw_http_mount> http_mounts;
   RecorderSlot recorder;

@@ -22,7 +22,7 @@ void AppendTexts(const std::vector<std::string>& texts, std::string* out) {
   out->push_back(']');
 }
 
-// The inventory needs no login, but only root may learn who has which role.
+// Support bundles contain the inventory, and must not tell who has which role.
 bool IsIdentityRule(const Option& option) {
   const std::string& key = option.key;
   return !option.values.empty() &&
@@ -60,7 +60,7 @@ void AppendOption(const Option& option, std::string* out) {
   out->append(",\"line\":").append(std::to_string(option.line)).append("}");
 }
 
-void AppendItem(const InventoryItem& item, std::string* out) {
+void AppendItem(const InventoryItem& item, bool is_for_admin, std::string* out) {
   const Manifest& manifest = item.manifest;
   out->push_back('{');
   AppendField("section", item.section, out);
@@ -74,7 +74,7 @@ void AppendItem(const InventoryItem& item, std::string* out) {
   out->append(",\"needs\":");
   AppendTexts(manifest.needs, out);
   out->append(",\"options\":[");
-  for (size_t i = 0; i < item.options.list.size(); ++i) {
+  for (size_t i = 0; is_for_admin && i < item.options.list.size(); ++i) {
     if (i != 0) out->push_back(',');
     AppendOption(item.options.list[i], out);
   }
@@ -83,14 +83,14 @@ void AppendItem(const InventoryItem& item, std::string* out) {
 
 }  // namespace
 
-std::string InventoryJson(const PluginInventory& inventory) {
+std::string InventoryJson(const PluginInventory& inventory, bool is_for_admin) {
   const std::vector<InventoryItem>& items = inventory.items;
   std::string out = "{";
   AppendField("check", inventory.check_level, &out);
   out.append("\"plugins\":[");
   for (size_t i = 0; i < items.size(); ++i) {
     if (i != 0) out.push_back(',');
-    AppendItem(items[i], &out);
+    AppendItem(items[i], is_for_admin, &out);
   }
   return out.append("]}");
 }

@@ -58,6 +58,7 @@ bool CheckContinuousBackup(const MemberView& member, Diagnosis* diagnosis) {
     diagnosis->Add(Cause::kBackupFailing, member.name(), text, kReadLogAdvice);
     return true;
   }
+  if (member.hides_options) return false;
   if (member.Count("keyway_backup_unsaved_seconds") >
       std::max(kUnsavedSecondsMax, 3 * ReadPeriodSeconds(member, "upload_every"))) {
     diagnosis->Add(

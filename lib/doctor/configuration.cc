@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The rules for releases, clocks and plugins that should be alike on all members.
+#include <algorithm>
 #include <cstdlib>
 #include <map>
 #include <string>
@@ -14,6 +15,21 @@ namespace keyway::doctor {
 namespace {
 
 constexpr int64_t kClockSecondsMax = 2;  // HTTP tells the time in whole seconds.
+
+void CheckInitialAuth(const MemberView& member, Diagnosis* diagnosis) {
+  const auto demands_auth = [](const keywaypb::PluginOption& option) {
+    const std::string value = option.values().empty() ? "" : option.values(0);
+    return (option.key() == "cluster.initial_auth" && value == "true") ||
+           (option.key() == "cluster.initial_root_password_file" && !value.empty());
+  };
+  if (member.metrics.Sum("keyway_auth_enabled") != 0.0 || std::ranges::none_of(member.node_options, demands_auth))
+    return;
+  diagnosis->Add(Cause::kCannotRestart, member.name(),
+                 "serves every client and would refuse to start again, because authentication is disabled "
+                 "although its configuration demands it",
+                 "Run `keywayctl auth enable`. To keep authentication disabled, remove initial_auth and "
+                 "initial_root_password_file from [cluster], and restart the member");
+}
 
 void CheckLimits(const MemberView& member, Diagnosis* diagnosis) {
   if (member.Count("keyway_admission_unenforced_rules") <= 0) return;
@@ -49,7 +65,7 @@ void CheckVersions(const Survey& survey, Diagnosis* diagnosis) {
   std::map<std::string, std::map<std::string, std::string>> seen;  // Members by component and version.
   for (const MemberView& member : survey.members) {
     if (!member.answers()) continue;
-    seen["etcd's API"][member.status.version()] += " " + member.name();
+    if (!member.status.version().empty()) seen["etcd's API"][member.status.version()] += " " + member.name();
     for (const keywaypb::PluginInfo& plugin : member.plugins) {
       seen["plugin " + plugin.id()][plugin.version()] += " " + member.name();
       if (plugin.section() == "transport") seen["transport"][plugin.id()] += " " + member.name();
@@ -70,6 +86,11 @@ void CheckVersions(const Survey& survey, Diagnosis* diagnosis) {
 void CheckConfiguration(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& member : survey.members) {
     if (!member.answers()) continue;
+    if (member.hides_options) {
+      diagnosis->Skip({Promise::kBackup, Promise::kStandby, Promise::kSecurity, Promise::kConfiguration},
+                      "only root may see the options, on a member that has reached a quorum since its start");
+    }
+    CheckInitialAuth(member, diagnosis);
     CheckLimits(member, diagnosis);
     CheckClock(member, diagnosis);
     NoteUnexpandedPaths(member, "", member.node_options, diagnosis);

@@ -37,6 +37,7 @@ struct MemberView {
   Metrics metrics;
   Plugins plugins;
   Options node_options;
+  bool hides_options = false;  // The caller lacks the role root, or the member cannot confirm that role.
   std::string metrics_page, plugins_page;  // Only a support bundle uses the original texts.
   int64_t clock_ahead_s = 0;               // Of this machine's, at the moment of its answer.
   // Why one of the pages could not be had. That an etcd has no plugins is no error.

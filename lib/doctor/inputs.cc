@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "doctor/inputs.h"
 
+#include <algorithm>
 #include <iomanip>
 #include <numeric>
 #include <sstream>
@@ -87,6 +88,10 @@ Plugins ParseInventory(const Json& inventory) {
     *plugin->mutable_options() = ParseOptions(given.value("options", Json::array()));
   }
   return parsed;
+}
+
+bool HasOptions(const Plugins& plugins) {
+  return std::ranges::any_of(plugins, [](const keywaypb::PluginInfo& one) { return !one.options().empty(); });
 }
 
 }  // namespace keyway::doctor

@@ -43,4 +43,7 @@ struct Metrics {
 Plugins ParseInventory(const Json& inventory);
 Options ParseOptions(const Json& options);
 
+// Returns false for a list from which the member has left out the options.
+bool HasOptions(const Plugins& plugins);
+
 }  // namespace keyway::doctor

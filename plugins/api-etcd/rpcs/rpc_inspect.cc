@@ -143,17 +143,26 @@ void ParseReport(std::string_view text, doctor::ReportParser* parser, ReportMerg
     AddToFigures(sample, out);
     view->metrics.AddReported(sample);
   }
+  const bool is_for_admin = report.value("is_for_admin", false);
   // The total includes keys that the caller may not read.
-  if (!report.value("is_for_admin", false)) out->mutable_figures()->erase("keys");
+  if (!is_for_admin) out->mutable_figures()->erase("keys");
   view->suspects = report.value("suspects", view->suspects);
   out->mutable_suspects()->insert(view->suspects.begin(), view->suspects.end());
-  view->plugins = *out->mutable_plugins() = configuration.plugins;
-  view->node_options = *out->mutable_node_options() = configuration.node_options;
+  view->hides_options = !is_for_admin;
+  view->plugins = configuration.plugins;
+  if (is_for_admin) view->node_options = configuration.node_options;
+  // A member of release 0.8 reports its options for every caller.
+  for (keywaypb::PluginInfo& plugin : view->plugins) {
+    if (!is_for_admin) plugin.clear_options();
+  }
+  *out->mutable_plugins() = view->plugins;
+  *out->mutable_node_options() = view->node_options;
   for (const std::string& version : view->OptionValues("api-etcd", "etcd_version"))
     out->mutable_status()->set_version(version);
   // With http_listen, the client URLs serve only gRPC.
   const bool has_metrics_page =
-      !out->member().clienturls().empty() && view->OptionValues("api-etcd", "http_listen").empty() &&
+      is_for_admin && !out->member().clienturls().empty() &&
+      view->OptionValues("api-etcd", "http_listen").empty() &&
       std::ranges::count(view->plugins, "metrics-prometheus", &keywaypb::PluginInfo::id) != 0;
   for (const keywaypb::Sample& sample : view->metrics.samples) {
     // A hung plugin may block the metrics page.
@@ -162,8 +171,8 @@ void ParseReport(std::string_view text, doctor::ReportParser* parser, ReportMerg
   }
   for (const ReportJson& slow : report.at("slow_requests")) ReadSlowRequest(slow, out->add_slow_requests());
   mergers->closed_prefixes.AddReport(out->member().id(), report);
-  mergers->settings.AddView(out->member().id(), out->member().name(), configuration.settings,
-                            report.value("is_for_admin", false), out->status().raftappliedindex());
+  mergers->settings.AddView(out->member().id(), out->member().name(), configuration.settings, is_for_admin,
+                            out->status().raftappliedindex());
 }
 
 // Returns why there is no report, or nothing.

@@ -277,7 +277,7 @@ void ReadInspection(const Context& context, Survey* out) {
       view.answers_peers = report.is_unchecked()
                                ? chosen->Count("etcd_network_active_peers", {"Remote", HexId(view.member.id())}) > 0
                                : report.error().empty();
-      if (view.plugins.empty()) view.plugins = report.plugins();
+      if (view.plugins.empty() || doctor::HasOptions(report.plugins())) view.plugins = report.plugins();
       // A hung plugin can block the client port and its pages, and then only the report names the plugin.
       const auto is_open_call = [](const keywaypb::Sample& sample) {
         return sample.name() == "keyway_plugin_open_call_seconds";
@@ -418,6 +418,8 @@ int TakeSurvey(const Context& context, Survey* out) {
   ReadAdoptions(context, lists, out);
   ReadSettings(context, out);
   ReadInspection(context, out);
+  for (MemberView& view : out->members)
+    view.hides_options = !view.plugins.empty() && !doctor::HasOptions(view.plugins);
   ReadQuotaPrefixes(context, out);
   FindSharedIds(context, lists, out);
   if (FindLeaders(context, out) > 1) {
