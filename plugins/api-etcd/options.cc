@@ -46,6 +46,9 @@ const kw_config_field kOptionFields[] = {
      "settings "
      "of the client port. Equivalent to etcd's --listen-metrics-urls."},
     {"json_gateway", "bool", "true", "Serve the HTTP/JSON API under /v3/. If false, those paths return 404."},
+    {"console_certificate_login", "bool", "false",
+     "Let a client certificate name the user in the console and in other [[http]] plugins. Leave it off behind "
+     "a reverse proxy, whose certificate would give every visitor its rights."},
     {"io_threads", "int(1..64)", "1",
      "Number of threads that serve client connections. The node derives the default from its CPU limit."},
     {"max_request_bytes", "bytes(1KiB..512MiB)", nullptr,
@@ -136,6 +139,7 @@ Options ReadOptions(const ConfigReader& config) {
   if (!config.Has("listen")) options.listen = {"http://127.0.0.1:2379"};
   options.http_listen = config.Strings("http_listen");
   options.json_gateway = config.Bool("json_gateway", true);
+  options.console_certificate_login = config.Bool("console_certificate_login", false);
   options.probe_listen = config.Strings("probe_listen");
   options.io_threads = static_cast<uint32_t>(config.Int("io_threads", 1));
   options.max_request_bytes = static_cast<size_t>(config.Int("max_request_bytes", 1572864));

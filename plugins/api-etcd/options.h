@@ -41,6 +41,7 @@ struct Options {
   std::vector<std::string>
       own_host_names;  // `host_names`, and the hosts of the URLs that the node advertises or binds.
   bool json_gateway = true;
+  bool console_certificate_login = false;
   bool streams_end_with_token = false;
   bool latency_histograms = true;
   std::vector<std::string> cors_origins;

@@ -241,7 +241,7 @@ bool HttpQuery::CheckConfinement(const HttpRequest& request) {
   return false;
 }
 
-// The option cors_origins does not apply here, because a forwarded request can use the browser's certificate.
+// The option cors_origins does not apply here, because a forwarded request may use the browser's certificate.
 void HttpQuery::StartMount(const HttpRequest& request, std::string_view path, std::string_view query) {
   if (request.method != "GET" && !request.Field("origin").empty() &&
       !IsOwnOrigin(request, connection_->is_tls())) {
@@ -283,7 +283,8 @@ void HttpQuery::StartGateway(const HttpRequest& request, std::string_view path) 
   if (request.method != "POST") return Respond(ErrorResponse({KW_UNIMPLEMENTED, "Method Not Allowed"}));
   LocalCall::Metadata metadata;
   // This marker makes the RPC identify its caller by token only, never by the connection's certificate, as in etcd.
-  if (maybe_mount_ == nullptr) metadata.emplace_back("grpcgateway-accept", "application/json");
+  if (maybe_mount_ == nullptr || !io_->server().options.console_certificate_login)
+    metadata.emplace_back("grpcgateway-accept", "application/json");
   const Status status = ReadGatewayMetadata(request, &metadata);
   if (status.code != KW_OK) return Respond(ErrorResponse(status));
   gateway_ = std::make_unique<GatewayCall>(connection_, rpc, std::move(metadata), this);
