@@ -468,7 +468,7 @@ absl::Status PluginSet::TakeTables(Instance* instance) {
   absl::Status taken = absl::OkStatus();
   auto complete = [&](auto& role) {
     role.plugin = instance->plugin;
-    role.abi_minor = instance->descriptor->abi_minor;
+    role.abi_minor = loader_.FindBuiltAbiMinor(*instance->descriptor);
     taken = CompleteTable(given, &role.table);
   };
   if (kind == "storage") complete(store_);

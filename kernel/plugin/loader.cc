@@ -170,6 +170,15 @@ absl::StatusOr<const kw_descriptor*> PluginLoader::Load(const std::string& plugi
                    ", whose id differs from the file name; rename the file, or give its absolute path"));
 }
 
+uint16_t PluginLoader::FindBuiltAbiMinor(const kw_descriptor& descriptor) const {
+  std::vector<const kw_entry*> entries = StaticEntries();
+  for (const Library& library : libraries_) entries.push_back(library.entry);
+  for (const kw_entry* entry : entries) {
+    if (FindById(*entry, descriptor.id) == &descriptor) return entry->abi_minor;
+  }
+  return descriptor.abi_minor;
+}
+
 absl::StatusOr<const kw_entry*> PluginLoader::LoadLibrary(const std::string& path) {
   for (const Library& library : libraries_) {
     if (library.path == path) return library.entry;

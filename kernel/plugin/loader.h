@@ -34,6 +34,8 @@ class PluginLoader {
   // The descriptor of a plugin (name, or absolute path), loading its library at the first call. The
   // same plugin gives the same descriptor. Errors name the file and what to do. [control]
   absl::StatusOr<const kw_descriptor*> Load(const std::string& plugin);
+  // Returns the minor version of the ABI whose headers a result of Load() was built with. Its descriptor may need less.
+  uint16_t FindBuiltAbiMinor(const kw_descriptor& descriptor) const;
 
  private:
   struct Library {

@@ -26,7 +26,7 @@ template <typename Table>
 struct Role {
   kw_plugin* plugin = nullptr;
   Table table{};
-  uint16_t abi_minor = 0;  // Of the plugin's descriptor.
+  uint16_t abi_minor = 0;  // Of the headers that the plugin was built with.
 
   // Returns the lifetime_ns that means "none" for this plugin. The host presets it. Since ABI 1.8, 0 means "expired".
   [[nodiscard]] uint64_t unset_lifetime_ns() const { return abi_minor >= 8 ? UINT64_MAX : 0; }

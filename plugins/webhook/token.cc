@@ -65,7 +65,7 @@ int32_t WritePrincipal(const std::optional<Decision>& maybe_decision, uint64_t n
   for (const std::string& group : owner.groups) out->groups->write(out->groups->self, Slice(group));
   // The connection's own cache ends with this one, so cache_ttl bounds the delay of a revocation.
   out->holds_ns = std::max(decision.expires_ns, now_ns) - now_ns;
-  out->lifetime_ns = owner.expires_ns == UINT64_MAX ? 0 : owner.expires_ns - now_ns;
+  if (owner.expires_ns != UINT64_MAX) out->lifetime_ns = owner.expires_ns - now_ns;
   return KW_OK;
 }
 

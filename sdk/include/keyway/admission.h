@@ -121,7 +121,7 @@ typedef struct kw_policy_decision {
   uint32_t size, reserved;
   /* After this time, but at most once a second, the host asks again about an open watch. If the plugin leaves the host's
    * value, it asks again only when policy_version() or the cluster's users change. 0 means the same only if the plugin's
-   * descriptor names an ABI before 1.8. */
+   * headers or the host are older than 1.8. */
   uint64_t lifetime_ns;
 } kw_policy_decision;
 

@@ -45,7 +45,7 @@ typedef struct kw_principal {
    * example with kw_mark_external(). */
   uint32_t flags, reserved; /* KW_PRINCIPAL_ */
   /* TOKEN: it expires after this time, and open streams end then. Leave the host's value for a token that never expires.
-   * 0 means that it has expired, or that it never does if the plugin's descriptor names an ABI before 1.8. */
+   * 0 means that it has expired. If the plugin's headers or the host are older than 1.8, 0 means never. */
   uint64_t lifetime_ns;
   const kw_writer *groups;  /* [done] set by the host. EXTERNAL: call write() once for each group */
   /* [done] set by the host. PASSWORD with EXTERNAL: write a session token of at most 2040 bytes, which this
@@ -119,7 +119,7 @@ typedef struct kw_login_result {
   const kw_writer *name;   /* the directory's spelling of the name; without a write(), kw_login.name is used */
   const kw_writer *groups; /* call write() once for each group; the login fails beyond 1 MiB in all */
   /* Of the session. The option session_lifetime_max limits it. Leave the host's value for one hour. 0 means that the
-   * credentials have expired, or one hour if the plugin's descriptor names an ABI before 1.8. */
+   * credentials have expired. If the plugin's headers or the host are older than 1.8, 0 means one hour. */
   uint64_t lifetime_ns;
 } kw_login_result;
 

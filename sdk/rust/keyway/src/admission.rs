@@ -181,7 +181,7 @@ impl Answer {
     /// Allows it, and makes the host ask again about an open watch after this time.
     pub fn allow_for(self, lifetime: Duration) {
         // SAFETY: the decision belongs to this answer until it is dropped.
-        unsafe { (*self.decision).lifetime_ns = u64::try_from(lifetime.as_nanos()).unwrap_or(u64::MAX) };
+        unsafe { (*self.decision).lifetime_ns = u64::try_from(lifetime.as_nanos()).unwrap_or(u64::MAX).max(1) };
         self.allow();
     }
     /// Denies it. The client receives the reason.

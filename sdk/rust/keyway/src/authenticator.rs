@@ -200,7 +200,7 @@ impl Question {
         out.len = fill(&mut out.name, &who.name);
         out.holds_ns = nanos(who.holds);
         if let Some(lifetime) = who.lifetime {
-            out.lifetime_ns = nanos(lifetime);
+            set_lifetime(&mut out.lifetime_ns, lifetime);
         }
         self.completion.end(Ok(()));
     }
@@ -368,4 +368,10 @@ impl<P: Authenticator> Thunks<P> {
 #[doc(hidden)]
 pub fn table<P: Authenticator>() -> *const c_void {
     (Thunks::<P>::TABLE as *const kw_authenticator).cast()
+}
+
+/// Replaces the host's preset value, which means "none": `u64::MAX` since ABI 1.8, and 0 in an older host.
+pub(crate) fn set_lifetime(field: &mut u64, lifetime: Duration) {
+    let least = u64::from(*field == 0);
+    *field = u64::try_from(lifetime.as_nanos()).unwrap_or(u64::MAX).clamp(least, u64::MAX - 1);
 }

@@ -107,8 +107,7 @@ impl<P: Login> Thunks<P> {
                 write(out.name, &identity.name)?;
                 identity.groups.iter().try_for_each(|group| write(out.groups, group))?;
                 if let Some(lifetime) = identity.lifetime {
-                    // The host presets u64::MAX, which selects the default.
-                    out.lifetime_ns = u64::try_from(lifetime.as_nanos()).unwrap_or(u64::MAX).min(u64::MAX - 1);
+                    crate::authenticator::set_lifetime(&mut out.lifetime_ns, lifetime);
                 }
                 Ok(())
             })
