@@ -194,7 +194,8 @@ constexpr kw_config_field kFields[] = {
     {"full_every", "duration(0..3153600000000)", "0s",
      "Time between full backups. The backups in between are incremental. With 0s, every backup is full."},
     {"keep", "int(1..100000)", "28",
-     "Number of full backups to keep, each with its incremental backups. Older ones are deleted."},
+     "Number of planned full backups to keep, each with its incremental backups. Unplanned full backups, as after "
+     "a compaction, are kept in addition, so the backups span keep times the time between planned ones."},
     {"members", "enum(leader|all)", "leader",
      "Which members take backups: only the leader, or every member on its own schedule."},
     {"continuous", "bool", "false",

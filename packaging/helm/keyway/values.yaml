@@ -85,7 +85,7 @@ backup:
   every: 6h
   # The time between full backups. The backups in between are incremental. With 0s, every backup is full.
   fullEvery: 0s
-  # The number of full backups to keep.
+  # The number of planned full backups to keep. Unplanned ones, as after a compaction, are kept in addition.
   keep: 28
   # Upload every change within seconds, so that any time can be restored. A full backup then follows after every or
   # fullEvery, whichever is longer.

@@ -127,6 +127,21 @@ TEST(Retention, CopiesOfSeveralMembersCountOnce) {
   EXPECT_EQ(ListExpired(chains, kKeepTwo, At(14)), (Positions{0, 1}));
 }
 
+TEST(Retention, UnplannedFullBackupsExpireNothingEarly) {
+  EXPECT_EQ(ListExpired(MakeChains({0, 1, 2, 3, 4, 11}), kKeepTwo, At(11)), Positions{});
+  EXPECT_EQ(ListExpired(MakeChains({0, 1, 2, 3, 7, 13}), kKeepTwo, At(13)), (Positions{0, 1}));
+  // Neither does an outage before them.
+  EXPECT_EQ(ListExpired(MakeChains({0, 6, 900, 901, 902}), kKeepTwo, At(902)), Positions{0});
+}
+
+TEST(Retention, AStepOfTheClockMakesNoUnplannedFullBackupCount) {
+  auto chains = MakeChains({0, 6, 7});
+  chains[2].label.time_ms += kDayMs;
+  chains[2].clock_offset_ms = kDayMs;
+
+  EXPECT_EQ(ListExpired(chains, kKeepTwo, At(7, 24)), Positions{});
+}
+
 TEST(Retention, NoOtherOptionShortensIt) {
   Options options = {.is_continuous = true, .period_ms = kHourMs, .keep = 28};
   EXPECT_EQ(options.ComputeRetentionMs(0), 7 * kDayMs);

@@ -2,7 +2,6 @@
 #include "retention.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <map>
 #include <numeric>
 #include <set>
@@ -17,6 +16,7 @@ void EstimateBeginnings(std::span<RetainedChain> chains, int64_t period_ms, Cloc
     age_ms += std::clamp<int64_t>(later_ms - chain->label.time_ms, 0, period_ms);
     later_ms = chain->label.time_ms;
     chain->begun_ms = now.mono_ms - std::max<int64_t>(age_ms, 0);
+    chain->clock_offset_ms = now.wall_ms - now.mono_ms;
   }
 }
 
@@ -28,24 +28,23 @@ RetainedChain* FindReplacement(std::span<RetainedChain> chains, size_t at, const
   // Revisions are reused after a rollback, so a later chain must also have a later date, unless that cannot be right.
   const int64_t old_ms = old.label.time_ms > now.wall_ms ? 0 : old.label.time_ms;
   RetainedChain* replacement = nullptr;
-  int64_t full_count = 0, counted_ms = 0;
-  std::set<uint64_t> members;
+  const RetainedChain* later = nullptr;
+  int64_t span_ms = 0;
   for (size_t i = chains.size(); i-- != at;) {
     RetainedChain& chain = chains[i];
     if (i != at && (!chain.has_base || chain.label.cluster == 0 || chain.label.time_ms <= old_ms)) continue;
-    // The full backups that different members began within one period are copies, and count as one.
-    if (members.empty() || members.contains(chain.label.member) ||
-        std::abs(counted_ms - chain.label.time_ms) >= options.period_ms) {
-      ++full_count;
-      members.clear();
-      counted_ms = chain.label.time_ms;
+    if (later != nullptr) {
+      const int64_t step_ms = std::max<int64_t>(later->clock_offset_ms - chain.clock_offset_ms, 0);
+      span_ms += std::clamp<int64_t>(later->label.time_ms - chain.label.time_ms - step_ms, 0, options.period_ms);
     }
-    members.insert(chain.label.member);
+    later = &chain;
     const int64_t age_ms = std::min(now.mono_ms - chain.begun_ms, now.wall_ms - chain.label.time_ms);
     if (i != at && replacement == nullptr && (retention_ms == 0 || age_ms >= retention_ms))
       replacement = &chain;
   }
-  return options.is_continuous || full_count > options.keep ? replacement : nullptr;
+  if (options.is_continuous) return replacement;
+  // Backups start only at intervals, and never exactly on time, so the span is rounded to the nearest interval.
+  return span_ms + (options.upload_every_ms / 2) >= options.keep * options.period_ms ? replacement : nullptr;
 }
 
 void Retention::Invalidate() {

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The retention rule. A chain expires when a later, complete chain has existed for the retention, and a schedule has
-// `keep` later full backups. The dates in the names and the monotonic clock must both show that age, so no step of a
-// wall clock can cause a deletion.
+// The retention rule. A chain expires when a later, complete chain has existed for the retention. The dates in the names
+// and the monotonic clock must both show that age, so no step of a wall clock can cause a deletion.
+//
+// In a schedule, the later chains must also span `keep` periods. The time between two full backups counts for at most one
+// period. So a planned full backup counts as one, an early one as a fraction, and an outage expires no more than one chain.
 #pragma once
 
 #include <cstdint>
@@ -21,6 +23,8 @@ namespace keyway::backup {
 struct RetainedChain : ChainHead {
   int64_t begun_ms = 0;  // The chain existed at this monotonic time.
   int64_t retry_ms = 0;  // When to examine it again.
+  // The wall clock minus the monotonic clock when this process found the chain. It changes with a step of the wall clock.
+  int64_t clock_offset_ms = 0;
   bool is_undeletable = false;
   bool is_shared = false;  // It may hold a rival's past, so it does not expire.
 };

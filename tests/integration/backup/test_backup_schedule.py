@@ -14,6 +14,7 @@ import pytest
 from harness import manual, paths, peers
 from harness.backup_schedule import NAME, bucket_section, chain, last_success, list_backups, names_in, section, sort_backups
 from harness.backups import everything, restore
+from harness.client import rpc
 from harness.cluster import free_port, wait_until
 from harness.ctl import ctl
 from harness.observers import samples_of
@@ -49,19 +50,24 @@ def test_the_newest_stay_and_one_becomes_a_new_cluster(make_cluster, tmp_path, l
         seen.update(list_backups(to))
         return {name[-3:] for name in seen - set(names_in(to))} == {".db", "seg"}
 
-    def has_new_segment():
+    def has_stopped_with_two_chains():
+        """A third chain exists from its start until the oldest has been deleted."""
+
+        def has_two_chains():
+            chains = {name.split("-")[2] for name in set(names_in(to)) - {"mine.db", foreign}}
+            return len(chains) == 2 and list_backups(to)[-1].endswith(".seg")
+
         node.client.put(b"k", b"v")
-        newest = list_backups(to)[-1]
-        return newest.endswith(".seg") and int(NAME.fullmatch(newest)[1]) > revision
+        if not has_two_chains():
+            return False
+        node.stop()
+        if has_two_chains():
+            return True
+        node.start()
+        return False
 
     wait_until("old ones are deleted", has_deleted_some, interval=0.2)
-    # No further chain may begin while the files are counted.
-    node.stop()
-    node.cluster.options["observers"] = section(to, 'full_every = "1h"', keep=2)
-    revision = node.start().client.revision()
-    wait_until("the last chain has begun", has_new_segment, interval=0.2)
-    wait_until("two chains are left", lambda: len({name.split("-")[2] for name in set(names_in(to)) - {"mine.db", foreign}}) == 2)
-    node.stop()
+    wait_until("two chains are left", has_stopped_with_two_chains, interval=0.2)
 
     kept = list_backups(to)
     assert kept[0].endswith(".db") and sum(name.endswith(".db") for name in kept) == 2
@@ -71,6 +77,21 @@ def test_the_newest_stay_and_one_becomes_a_new_cluster(make_cluster, tmp_path, l
     restore(copy, *[to / name for name in chain(kept)])
     copy.start()
     assert everything(copy.client)[0] == int(NAME.fullmatch(kept[-1])[1])
+
+
+def test_full_backups_after_compactions_delete_no_earlier_ones(make_cluster, tmp_path):
+    to = tmp_path / "backups"
+    node = make_cluster(1, tls="0", observers=section(to, 'full_every = "1h"', keep=1)).one
+    first = wait_until("the first", lambda: list_backups(to))[0]
+
+    def has_unplanned_full_backups():
+        node.client.put(b"k", b"1")
+        node.client.put(b"k", b"2")
+        node.client.KV.Compact(rpc.CompactionRequest(revision=node.client.revision()))
+        return len(list(to.glob("*.db"))) >= 4
+
+    wait_until("four full backups", has_unplanned_full_backups, interval=0.1)
+    assert first in list_backups(to)
 
 
 def test_an_idle_schedule_stays_current_and_reports_the_size_of_its_last_file(make_cluster, tmp_path):
