@@ -115,11 +115,11 @@ def test_unix_socket_works_with_and_without_tls(make_cluster, tmp_path_factory):
     ]
     cluster.start()
     files = cluster.client_files.ctl_arguments()
-    for endpoint in (
-        f"unix://{folder}/plain",
-        "unixs://localhost:1",
-        "unix:localhost:1",
-    ):
+    plain = f"--endpoints=unix://{folder}/plain"
+    assert keywayctl(plain, "put", "k", "plain") == "OK\n"
+    assert "without --cacert" in keywayctl(plain, *files, "put", "k", "leaked", code=2)
+    assert keywayctl(plain, "get", "k") == "k\nplain\n"
+    for endpoint in ("unixs://localhost:1", "unix:localhost:1"):
         assert keywayctl("--endpoints", endpoint, *files, "put", "k", "v", cwd=folder) == "OK\n"
     assert "cannot connect" in keywayctl("--endpoints=unixs:plain", *files, "get", "k", cwd=folder, code=2)
 

@@ -168,14 +168,13 @@ std::unique_ptr<Socket> Socket::Open(const std::string& endpoint, const Flags& f
       (!UsesTls(*address, flags) || socket->StartTls(flags, server_name, protocol, deadline))) {
     return socket;
   }
-  // Earlier versions ignored the certificate flags for unix://, so a socket without TLS still works with them.
+  *why = socket->why_;
   const bool lacks_tls =
       socket->refusal_ == tls::Refusal::kNotTls || socket->refusal_ == tls::Refusal::kOther;
-  if (is_connected && is_unix && lacks_tls && address->tls == EndpointAddress::Tls::kIfConfigured) {
-    static const Flags kWithoutTls;
-    return Open(endpoint, kWithoutTls, protocol, deadline, why, maybe_refusal);
+  if (is_connected && is_unix && lacks_tls) {
+    *why = "the TLS handshake failed. If the socket has no TLS, use unix:// without --cacert, --cert and --key, "
+           "or their variables";
   }
-  *why = socket->why_;
   if (maybe_refusal != nullptr) *maybe_refusal = socket->refusal_;
   return nullptr;
 }
