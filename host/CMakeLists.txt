@@ -39,7 +39,7 @@ keyway_host_library(keyway_offline LIGHT FOLDER offline
   LIBS keyway_core keyway_etcd_codec keyway_etcd_file absl::status)
 keyway_host_library(keyway_data COLD FOLDER data
   SOURCES auto_restore.cc data_directory.cc data_swap.cc directory_files.cc export.cc force_new_cluster.cc
-          master_keys.cc recover.cc restore.cc set_aside_data.cc staged_plugins.cc unused_data.cc
+          master_keys.cc recover.cc restore.cc staged_plugins.cc unused_data.cc
   LIBS keyway_common keyway_layout keyway_offline keyway_plugin_host keyway_system)
 keyway_host_library(keyway_start COLD FOLDER start
   SOURCES client_urls.cc config_checks.cc core_options.cc readiness.cc silent_members.cc

@@ -1,14 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/data/master_keys.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <chrono>
+#include <cstdlib>
 #include <filesystem>
+#include <fstream>
+#include <iterator>
 #include <string_view>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
 #include "kernel/config/stacks.h"
+#include "keyway/bbolt/format.hpp"
 #include "keyway/entry_names.hpp"
 #include "keyway/store_marks.hpp"
 #include "layout/disk_files.h"
@@ -20,21 +26,39 @@ namespace {
 
 using Paths = std::vector<std::filesystem::path>;
 
-// A crash may leave an encrypted directory with only the files that precede its data key.
-bool HoldsClearData(const std::filesystem::path& directory) {
+// The install script of `keywayctl cluster init` moves a machine's earlier data to DATA_DIR/before-cluster-DATE.
+constexpr char kBeforeClusterPrefix[] = "before-cluster-";
+constexpr char kSwapDirectory[] = "removed-00";  // See host/common/directory_swap.h.
+constexpr char kKeyCommandHome[] = "/run/keyway-credentials";
+
+bool IsInsideDirectory(const std::filesystem::path& path, const std::filesystem::path& directory) {
+  std::error_code code;
+  const std::string prefix = std::filesystem::weakly_canonical(directory, code).string() + "/";
+  return (std::filesystem::weakly_canonical(path, code).string() + "/").starts_with(prefix);
+}
+
+// Returns whether `path` is a database of etcd, or a backup that is not encrypted.
+bool IsClearDatabase(const std::filesystem::path& path) {
+  if (std::error_code ignored; !std::filesystem::is_regular_file(path, ignored)) return false;
+  uint32_t magic = 0;
+  std::ifstream(path, std::ios::binary).seekg(bbolt::kHeadBytes).read(reinterpret_cast<char*>(&magic), sizeof magic);
+  return magic == bbolt::kMagic;
+}
+
+// A crash may leave an encrypted directory with only the files that precede its data key. A directory that this process
+// cannot read counts as clear text.
+bool HoldsClearData(const std::filesystem::path& place) {
+  if (::access(place.c_str(), F_OK) != 0) return false;
+  if (::access(place.c_str(), R_OK) != 0 || IsClearDatabase(place)) return true;
   const auto is_data = [](const std::filesystem::path& file) {
     return file.filename() != entry_names::kLock && file.filename() != KW_ENCRYPTED_KEY_FILE ".new";
   };
-  return !IsEncryptedDirectory(directory) && std::ranges::any_of(layout::ListEntries(directory), is_data);
+  return !IsEncryptedDirectory(place) && std::ranges::any_of(layout::ListEntries(place), is_data);
 }
 
 // Returns whether a plugin's default directory is `place`, or one of its options names `place` or a path in it.
 bool IsUsedByPlugin(const Config& config, const std::filesystem::path& place) {
-  std::error_code code;
-  const std::string prefix = std::filesystem::weakly_canonical(place, code).string() + "/";
-  const auto is_inside = [&](const std::string& path) {
-    return (std::filesystem::weakly_canonical(path, code).string() + "/").starts_with(prefix);
-  };
+  const auto is_inside = [&](const std::string& path) { return IsInsideDirectory(path, place); };
   return std::ranges::any_of(config.plugins, [&](const PluginSection& section) {
     return is_inside(StackDirectory(config, section)) ||
            std::ranges::any_of(section.raw.values, is_inside, &RawValue::text);
@@ -47,34 +71,52 @@ bool MayHoldStore(const Config& config, const std::filesystem::path& directory) 
          (HasStoreMark(directory) && !IsUsedByPlugin(config, directory));
 }
 
-// Returns the directories in which Keyway may have left a store, a log or an audit log.
-Paths ListLeftoverPlaces(const Config& config) {
-  const std::filesystem::path data_dir = config.data_dir;
-  const auto rewrite_of = [](const std::string& store) {
-    return std::filesystem::path(store + layout::kRewriteSuffix) / layout::kRewriteStore;
-  };
-  std::error_code code;
+std::filesystem::path LocateRewrite(const std::string& store) {
+  return std::filesystem::path(store + layout::kRewriteSuffix) / layout::kRewriteStore;
+}
+
+// Returns the places of a present or former data directory that may hold a store, a log, an audit log or a backup.
+Paths ListPlacesOfDataDirectory(const Config& config, const std::filesystem::path& data_dir) {
   // A plugin's default directory has the name of its section.
   const std::filesystem::path defragmented = data_dir / layout::kDefragDirectory / "storage";
-  Paths places = {defragmented, rewrite_of(defragmented), data_dir / "observer"};
+  Paths places = {defragmented, LocateRewrite(defragmented), data_dir / "observer"};
   Paths parents = layout::ListEntries(data_dir, entry_names::kSetAsidePrefix);
   parents.insert(parents.end(), {data_dir / layout::kAutoRestoreDirectory, data_dir});
-  for (const std::filesystem::path& parent : parents)
+  for (const std::filesystem::path& parent : parents) {
+    // An adoption keeps etcd's files in removed-0 below member/snap and member/wal.
+    for (const char* const name : {"storage", "log", "member/snap", "member/wal"}) {
+      std::ranges::copy(layout::ListEntries(parent / name, entry_names::kSetAsidePrefix), std::back_inserter(places));
+    }
     places.insert(places.end(), {parent / "storage", parent / "log"});
+  }
   // `store rewrite` leaves its source, whose name the operator chose, and may leave its work directory.
   for (const std::filesystem::path& entry : layout::ListEntries(data_dir)) {
     if (entry.extension() == layout::kRewriteSuffix) {
       places.push_back(entry / layout::kRewriteStore);
-    } else if (MayHoldStore(config, entry)) {
+    } else if (MayHoldStore(config, entry) || IsClearDatabase(entry) || IsClearDatabase(entry / "snap/db")) {
       places.push_back(entry);
     }
   }
+  return places;
+}
+
+// Returns the places in which Keyway, etcd or an operator may have left data.
+Paths ListLeftoverPlaces(const Config& config) {
+  Paths places = ListPlacesOfDataDirectory(config, config.data_dir);
+  for (const std::filesystem::path& former : layout::ListEntries(config.data_dir, kBeforeClusterPrefix)) {
+    if (IsEncryptedDirectory(former / "storage")) {
+      std::ranges::copy(ListPlacesOfDataDirectory(config, former), std::back_inserter(places));
+    } else {
+      places.push_back(former);
+    }
+  }
+  std::error_code code;
   for (const PluginSection& section : config.plugins) {
     if (section.kind != "storage" && section.kind != "log") continue;
     const std::filesystem::path own = std::filesystem::canonical(StackDirectory(config, section), code);
     if (code) continue;
     // `defrag` rewrites a store outside the data directory into STORE.rewrite/store.
-    places.insert(places.end(), {rewrite_of(own), rewrite_of(rewrite_of(own))});
+    places.insert(places.end(), {LocateRewrite(own), LocateRewrite(LocateRewrite(own))});
     for (const Paths& more :
          {layout::ListEntries(own, entry_names::kSetAsidePrefix),
           layout::ListEntries(own.parent_path(), own.filename().string() + layout::kRecoveryInfix)}) {
@@ -84,16 +126,28 @@ Paths ListLeftoverPlaces(const Config& config) {
   return places;
 }
 
-// Returns whether `place` is or contains the directory of the store or the log, or one that an option `dir` names.
+// Returns whether `place` is or contains the directory of the store or the log, one that an option `dir` names, or a backup
+// of [cluster] restore_from.
 bool IsConfiguredPlace(const Config& config, const std::filesystem::path& place) {
-  std::error_code code;
-  const std::string prefix = std::filesystem::weakly_canonical(place, code).string() + "/";
-  return std::ranges::any_of(config.plugins, [&](const PluginSection& section) {
-    const bool is_named = std::ranges::count(section.raw.values, "dir", &RawValue::key) != 0;
-    if (!is_named && section.kind != "storage" && section.kind != "log") return false;
-    return (std::filesystem::weakly_canonical(StackDirectory(config, section), code).string() + "/")
-        .starts_with(prefix);
-  });
+  const auto is_inside = [&](const std::string& path) { return IsInsideDirectory(path, place); };
+  return std::ranges::any_of(config.policy.start.restore_from, is_inside) ||
+         std::ranges::any_of(config.plugins, [&](const PluginSection& section) {
+           const bool is_named = std::ranges::count(section.raw.values, "dir", &RawValue::key) != 0;
+           return (is_named || section.kind == "storage" || section.kind == "log") &&
+                  is_inside(StackDirectory(config, section));
+         });
+}
+
+// The packaged service's home is its data directory. Credentials there would open the disk that they are on.
+std::string RunKeyCommand(const Config& config, KeySource* keys) {
+  const std::vector<std::string>& command = config.encryption->key_command;
+  const std::chrono::milliseconds timeout(config.encryption->key_command_timeout_ms);
+  const char* const home = std::getenv("HOME");
+  if (home == nullptr || !IsInsideDirectory(home, config.data_dir)) return keys->RunCommand(command, timeout);
+  const std::string error = keys->RunCommand(command, timeout, {absl::StrCat("HOME=", kKeyCommandHome)});
+  return error.empty() ? ""
+                       : absl::StrCat(error, ". Its HOME is ", kKeyCommandHome,
+                                      ", because credentials must not lie in the data directory");
 }
 
 }  // namespace
@@ -103,16 +157,17 @@ std::string LoadMasterKeys(const Config& config, bool keeps_form, KeySource* key
   const EncryptionConfig& encryption = *config.encryption;
   keys->set_flags((encryption.decrypts ? uint32_t{KW_KEYS_DECRYPT} : 0) |
                   (keeps_form ? uint32_t{KW_KEYS_KEEP_FORM} : 0));
-  const std::chrono::milliseconds timeout(encryption.key_command_timeout_ms);
-  const std::string error = encryption.key_command.empty()
-                                ? keys->ReadFile(encryption.key_file)
-                                : keys->RunCommand(encryption.key_command, timeout);
+  keys->set_allows_core_dumps(encryption.allows_core_dumps);
+  const std::string error =
+      encryption.key_command.empty() ? keys->ReadFile(encryption.key_file) : RunKeyCommand(config, keys);
   return error.empty() ? "" : "[encryption] has no master key: " + error + ". Nothing was changed";
 }
 
 void CheckMasterKeyFile(const Config& config, std::vector<ConfigError>* errors) {
   if (!config.encryption || config.encryption->key_file.empty()) return;
-  const std::string error = KeySource().ReadFile(config.encryption->key_file);
+  KeySource keys;
+  keys.set_allows_core_dumps(config.encryption->allows_core_dumps);
+  const std::string error = keys.ReadFile(config.encryption->key_file);
   if (!error.empty()) errors->push_back({config.encryption->place, "encryption.key_file: " + error});
 }
 
@@ -131,6 +186,7 @@ std::string FindClearLeftovers(const Config& config) {
   if (!config.encryption || config.encryption->decrypts) return "";
   std::string found;
   for (const std::filesystem::path& place : ListLeftoverPlaces(config)) {
+    if (place.filename() == kSwapDirectory) continue;  // A start finishes or removes it before it gets here.
     if (!HoldsClearData(place) || IsConfiguredPlace(config, place)) continue;
     const std::string item = absl::StrCat(" ", place.string(), ";");
     if (found.find(item) == std::string::npos) found += item;
@@ -138,9 +194,10 @@ std::string FindClearLeftovers(const Config& config) {
   if (found.empty()) return "";
   found.pop_back();
   return absl::StrCat(
-      "[encryption] is on, but these directories hold old data in clear text:", found,
+      "[encryption] is on, but these places hold old data in clear text:", found,
       ". They may hold the only copy of some writes, such as those that a restored backup lacks. "
-      "Move them to a safe place, such as an encrypted disk, and start again. Nothing was changed");
+      "Move them to a safe place, such as an encrypted disk, or delete them if you no longer need them. Then start "
+      "again. Nothing was changed");
 }
 
 }  // namespace keyway

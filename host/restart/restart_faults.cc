@@ -165,6 +165,7 @@ std::string FindMasterKeyFault(const Config& config, const RestartCheckRequest& 
     return "";
   if (request.has_left_root && IsAccessDenied(path)) return "";
   KeySource source;
+  source.set_allows_core_dumps(config.encryption->allows_core_dumps);
   std::string error = source.ReadFile(path);
   if (!error.empty() && IsAccessDenied(path))
     error += ". Correct the owner and the mode of the file and its directory";

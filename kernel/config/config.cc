@@ -144,6 +144,9 @@ constexpr kw_config_field kEncryptionFields[] = {
     {"allow_clear_members", "bool", "false",
      "Let a node without [encryption] join, although all voters are encrypted. The setting of one running "
      "voter is enough."},
+    {"allow_core_dumps", "bool", "false",
+     "Let keywayd write a core dump, and let its user attach a debugger. A core dump holds the master keys and data in "
+     "clear text."},
     {"plugin", "string", "encryption", "The wrapper that encrypts the store and the log."},
 };
 constexpr kw_config_field kTransportFields[] = {

@@ -71,6 +71,7 @@ struct EncryptionConfig {
   bool decrypts = false;
   bool covers_backups = false;
   bool refuses_clear_members = false;
+  bool allows_core_dumps = false;
 };
 
 // The options of [cluster] by which a node starts and stops without manual steps.

@@ -75,6 +75,7 @@ std::optional<PluginSection> ReadEncryption(const Document& document, Config* co
   encryption.decrypts = options.Text("mode") == "decrypt";
   encryption.covers_backups = !encryption.decrypts && options.Text("backups") == "encrypted";
   encryption.refuses_clear_members = !encryption.decrypts && options.Text("allow_clear_members") != "true";
+  encryption.allows_core_dumps = options.Text("allow_core_dumps") == "true";
   const bool has_type_error = options.Find("key_file") == nullptr || options.Find("key_command") == nullptr;
   if (!has_type_error && encryption.key_file.empty() == encryption.key_command.empty()) {
     errors->push_back({encryption.place, "encryption: set exactly one of key_file and key_command"});

@@ -199,15 +199,6 @@ void CheckRevocations(const Survey& survey, const std::string& port, Diagnosis* 
           kTlsPage);
 }
 
-void CheckClearLeftovers(const MemberView& member, Diagnosis* diagnosis) {
-  for (const std::string& name : member.metrics.ListLabels("keyway_encryption_clear_leftover", "directory")) {
-    diagnosis->Add(Cause::kClearTextLeft, member.name(),
-                   "is encrypted, but keeps old data in clear text in " + name,
-                   "Move that directory from its data directory to an encrypted disk. Delete it only if you "
-                   "no longer need its keys, which may exist nowhere else");
-  }
-}
-
 void CheckMasterKeys(const Survey& survey, Diagnosis* diagnosis) {
   std::map<std::string, std::string> groups;
   for (const MemberView& member : survey.members) {
@@ -246,7 +237,6 @@ void CheckSecurity(const Survey& survey, Diagnosis* diagnosis) {
     CheckCertificates(member, diagnosis);
     CheckPlainListeners(member, diagnosis);
     CheckOtherApis(member, diagnosis);
-    CheckClearLeftovers(member, diagnosis);
     if (member.Count("keyway_audit_failing") > 0) {
       diagnosis->Add(
           Cause::kAuditFailing, member.name(), "cannot write its audit log",

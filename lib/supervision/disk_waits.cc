@@ -21,7 +21,12 @@ bool IsInFileCall(const std::filesystem::path& task) {
                                      SYS_preadv, SYS_pwrite64,  SYS_pwritev,   SYS_fallocate, SYS_ftruncate,
                                      SYS_openat, SYS_unlinkat,  SYS_getdents64};
   int number = -1;
-  return (std::ifstream(task / "syscall") >> number) && std::ranges::count(kFileCalls, number) != 0;
+  if (std::ifstream call(task / "syscall"); call.is_open())
+    return (call >> number) && std::ranges::count(kFileCalls, number) != 0;
+  // Only root can open that file of a process that is not dumpable. The kernel function still shows a wait for FUSE.
+  std::string function;
+  std::ifstream(task / "wchan") >> function;
+  return function.starts_with("request_wait_answer") || function.find("fuse_") != std::string::npos;
 }
 
 }  // namespace

@@ -22,6 +22,7 @@
 #include <vector>
 
 #include "keyway/base64.hpp"
+#include "keyway/core_dumps.hpp"
 #include "keyway/keys.h"
 #include "keyway/spawn.hpp"
 #include "keyway/text_file.hpp"
@@ -34,15 +35,20 @@ inline bool IsEncryptedDirectory(const std::string& dir) {
          ::access((dir + "/" KW_ENCRYPTED_DATA_DIR).c_str(), F_OK) == 0;
 }
 
-// Load the keys on one thread. Afterwards any thread may read them.
+// Load the keys on one thread. Afterwards any thread may read them. Loading disables the core dumps of this process and
+// its later children.
 class KeySource {
  public:
   KeySource() = default;
   KeySource(const KeySource&) = delete;
   KeySource& operator=(const KeySource&) = delete;
 
+  // Call this before the keys are loaded.
+  void set_allows_core_dumps(bool allows) { allows_core_dumps_ = allows; }
+
   // `path` may also be a pipe.
   std::string ReadFile(const std::string& path) {
+    ProtectMemory();
     const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (file < 0) {
       const int number = errno;
@@ -57,13 +63,16 @@ class KeySource {
   }
 
   // Runs `words` without a shell, and reads its standard output. Its standard error is that of this process.
-  std::string RunCommand(const std::vector<std::string>& words, std::chrono::milliseconds timeout) {
+  // Each NAME=VALUE of `variables` replaces an inherited variable.
+  std::string RunCommand(const std::vector<std::string>& words, std::chrono::milliseconds timeout,
+                         const std::vector<std::string>& variables = {}) {
+    ProtectMemory();
     const std::string name = "the master key command " + words.at(0);
     const Steady::time_point deadline = Steady::now() + timeout;
     int ends[2];
     if (::pipe2(ends, O_CLOEXEC) != 0) return name + " cannot be started: " + std::strerror(errno);
     pid_t child = 0;
-    const int number = Spawn(words, ends[1], &child);
+    const int number = Spawn(words, variables, ends[1], &child);
     ::close(ends[1]);
     std::string text;
     std::string error = number != 0 ? std::string("cannot be started: ") + std::strerror(number)
@@ -80,6 +89,7 @@ class KeySource {
 
   // The result continues a sentence whose subject is the origin of the text.
   std::string Parse(std::string_view text) {
+    ProtectMemory();
     const bool may_be_binary = text.size() == KW_KEY_BYTES;
     std::string clean(text);
     if (const std::string error = NormalizeText(&clean); !error.empty()) return "is not readable: " + error;
@@ -122,6 +132,10 @@ class KeySource {
   using Steady = std::chrono::steady_clock;
   static constexpr size_t kTextBytesMax = 64 << 10;
   static constexpr char kTimedOut[] = "did not deliver the keys in time";
+
+  void ProtectMemory() const {
+    if (!allows_core_dumps_) DisableCoreDumps();
+  }
 
   static std::string DecodeKey(std::string_view line) {
     if (line.size() != size_t{2} * KW_KEY_BYTES) {
@@ -168,8 +182,10 @@ class KeySource {
   }
 
   // The child gets default signal handling, and its own process group so that a timeout also ends its children.
-  static int Spawn(const std::vector<std::string>& words, int output, pid_t* child) {
+  static int Spawn(const std::vector<std::string>& words, const std::vector<std::string>& variables, int output,
+                   pid_t* child) {
     SpawnOptions options;
+    options.variables = variables;
     options.input = SpawnOptions::kNullDevice;
     options.output = output;
     options.leads_process_group = true;
@@ -192,6 +208,7 @@ class KeySource {
     return status == 0 ? "" : "exited with status " + std::to_string(WEXITSTATUS(status));
   }
 
+  bool allows_core_dumps_ = false;
   std::vector<std::string> keys_;
   std::vector<kw_slice> slices_;
   kw_keys table_ = {sizeof(kw_keys), 0, nullptr, 0};

@@ -20,6 +20,8 @@
 #include <string>
 #include <vector>
 
+#include "keyway/core_dumps.hpp"
+
 namespace keyway {
 
 // Run as root, this process takes on the user, the group and the other groups of the owner of `directory`, for
@@ -31,6 +33,7 @@ inline std::string BecomeOwnerOf(const std::string& directory) {
   struct stat status = {};
   if (::stat(directory.c_str(), &status) != 0) return directory + ": " + std::strerror(errno);
   if (status.st_uid == 0) return "";
+  const KeepUndumpable undumpable;
   const passwd* const user = ::getpwuid(status.st_uid);  // NULL: an id without a name, as in a container.
   const int grouped =
       user == nullptr ? ::setgroups(1, &status.st_gid) : ::initgroups(user->pw_name, status.st_gid);
@@ -51,6 +54,7 @@ inline void CreateFilesAsOwnerOf(const std::string& path) {
   if (::syscall(SYS_capget, &header, rights) != 0) return;
   // Without this capability, root would lose the access to its own files.
   if ((rights[0].effective & (1u << CAP_DAC_OVERRIDE)) == 0) return;
+  const KeepUndumpable undumpable;
   // Root must stay in its own group. Otherwise Linux treats its next exec() as that of a set-group-ID program.
   std::vector<gid_t> groups(static_cast<size_t>(std::max(::getgroups(0, nullptr), 0)));
   groups.resize(static_cast<size_t>(std::max(::getgroups(static_cast<int>(groups.size()), groups.data()), 0)));
@@ -106,6 +110,7 @@ inline DataOwner FindDataOwner(const std::string& data_dir, std::vector<std::str
 inline bool OwnerCanRead(const std::string& directory, const std::string& file) {
   struct stat status = {};
   if (::geteuid() != 0 || ::stat(directory.c_str(), &status) != 0) return false;
+  const KeepUndumpable undumpable;
   const gid_t group = ::getegid();
   int opened = -1;
   if (::setegid(status.st_gid) == 0 && ::seteuid(status.st_uid) == 0) {

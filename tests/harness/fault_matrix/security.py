@@ -2,7 +2,6 @@
 """Certificates, unencrypted ports, encryption at rest and the audit log."""
 
 import pathlib
-import shutil
 import socket
 import tempfile
 from typing import Any
@@ -117,19 +116,6 @@ def unfinished_key_rotation(scene: Scene) -> Steps:
     scene.expect_advice(finding, "restart the members")
     for node in others:
         restart(node)
-
-
-@row("clear_text_left")
-def set_aside_clear_text(scene: Scene) -> Steps:
-    node = scene.start(1, encryption="1", log_options=SMALL_SEGMENTS).one
-    leftover = node.data_dir / "before-cluster-20260101-120000"
-    (leftover / "storage").mkdir(parents=True)
-    (leftover / "storage/data.mdb").write_text("secret-value")
-    restart(node)
-    assert f"clear_text_left directory={leftover}" in node.log()
-    finding = yield Expected(node.name, f"clear text in {leftover.name}")
-    scene.expect_advice(finding, "Move that directory")
-    shutil.rmtree(leftover)
 
 
 @row("audit_failing")

@@ -437,12 +437,25 @@ def test_a_base_file_chooses_the_directories_and_encryption(make_etcd, tmp_path)
     revision = put_key(cluster.one, b"key")
     stop_together(cluster)
     base = tmp_path / "base.toml"
-    base.write_text(f'[storage]\ndir = "store"\n[encryption]\nkey_file = "{cluster.master_key_file}"\n')
+    sections = f'[storage]\ndir = "store"\n[encryption]\nkey_file = "{cluster.master_key_file}"\n'
+    base.write_text(sections)
     cluster.options["etcd_flags"].append(f"--base-config={base}")
+    start_keyway(cluster.one)
+    assert cluster.one.wait_exit() == 1 and "etcd's data is unchanged" in cluster.one.log()
+
+    base.write_text(sections + 'mode = "decrypt"\n')
     for node in cluster:
         start_keyway(node)
     wait_settled(cluster)
+    base.write_text(sections)
     for node in cluster:
+        node.stop()
+        start_keyway(node)
+        assert node.wait_exit() == 1 and "member/snap/removed-0; " in node.log()
+        for kept in node.data_dir.glob("member/*/removed-0"):
+            shutil.rmtree(kept)
+        start_keyway(node)
+        wait_settled(cluster)
         assert read_revision(node, b"key") >= revision
         assert list(node.directory.glob("store/*/data.mdb"))
 

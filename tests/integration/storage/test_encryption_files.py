@@ -12,6 +12,7 @@ import subprocess
 import pytest
 
 from harness import paths
+from harness.ctl import run_ctl
 from harness.encryption import (
     find_secrets,
     fingerprint,
@@ -34,7 +35,8 @@ def test_old_data_in_clear_text_stops_the_start(make_node):
     node, contents = make_node("off", check="off")
     data = node.data_dir
     places = ["removed-1/storage", "removed-2/log", "log/removed-3", "auto-restoring/storage", "observer"]
-    places += ["old-engine", "new-engine.rewrite/store"]
+    places += ["old-engine", "new-engine.rewrite/store", "before-cluster-20260101-120000"]
+    places += ["member/snap/removed-0", "member/wal/removed-0", "removed-1/log/removed-0"]
     for place in places:
         (data / place).mkdir(parents=True)
         (data / place / "data.mdb").write_bytes(b"secret-value")
@@ -43,6 +45,7 @@ def test_old_data_in_clear_text_stops_the_start(make_node):
     log = start_and_fail(node, 1)
     assert [place for place in places if str(data / place) not in log] == []
     assert fingerprint(data) == before
+    shutil.rmtree(data / places.pop())
     for place in places:  # The lock alone is what a crash leaves of a new encrypted directory.
         (data / place / "data.mdb").rename(data / place / "LOCK")
         (data / place / "LOCK").write_bytes(b"")
@@ -50,6 +53,25 @@ def test_old_data_in_clear_text_stops_the_start(make_node):
     assert restart(node) == contents
     assert node.stop() == 0
     assert find_secrets(read_files(data)) == set()
+
+
+def test_a_clear_backup_in_the_data_directory_fails_the_check_and_the_start(make_node):
+    node, contents = make_node("off", check="off")
+    restart(node)
+    run_ctl(node, "snapshot", "save", node.data_dir / "snapshot")
+    node.stop()
+    (node.data_dir / "member.bak/snap").mkdir(parents=True)
+    shutil.copy(node.data_dir / "snapshot", node.data_dir / "member.bak/snap/db")
+    set_mode(node, "encrypt")
+
+    log = start_and_fail(node, 1)
+    command = [paths.KEYWAYD, "--config", node.config_path, "--check-config"]
+    checked = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+
+    for name in ("snapshot", "member.bak"):
+        assert str(node.data_dir / name) in log and str(node.data_dir / name) in checked.stderr
+        shutil.move(node.data_dir / name, node.directory)
+    assert checked.returncode == 2 and restart(node) == contents
 
 
 @pytest.mark.parametrize("mode", ["off", "encrypt"])
@@ -108,6 +130,18 @@ def test_key_files_from_other_editors_and_commands_that_start_an_agent(make_node
         assert restart(node) == contents
     finally:
         os.kill(int(agent.read_text()), signal.SIGKILL)
+
+
+def test_a_key_command_finds_no_credentials_in_the_data_directory(make_node, monkeypatch):
+    node, contents = make_node(check="off")
+    for home in (node.data_dir, node.directory):
+        shutil.copy(node.cluster.master_key_file, home / ".token")
+    node.encryption = [f"key_command = {json.dumps(['sh', '-c', 'cat ~/.token'])}"]
+
+    monkeypatch.setenv("HOME", str(node.data_dir))
+    assert "Its HOME is /run/keyway-credentials" in start_and_fail(node, 1)
+    monkeypatch.setenv("HOME", str(node.directory))
+    assert restart(node) == contents
 
 
 def test_migrate_encrypts_its_snapshot_in_the_data_directory(make_node, make_cluster):

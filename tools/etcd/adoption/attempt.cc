@@ -56,6 +56,7 @@ absl::Status AdoptionAttempt::Prepare(const Outside& outside, const PrepareAttem
   own_.is_sealed = files_.IsSealed();
   std::vector<std::string> warnings = copy_.warnings();
   if (absl::Status status = CheckFlags(settings_, copy_, &warnings); !status.ok()) return status;
+  if (absl::Status status = CheckNotEncrypting(outside.base); !status.ok()) return status;
   if (absl::Status status = files_.CheckLeftovers(); !status.ok()) return status;
   files_.DeleteAttempts();
   Plan plan;
@@ -259,8 +260,10 @@ absl::Status AdoptionAttempt::RunImport(uint64_t term) const {
     return one.starts_with("ETCDCTL_") || one.starts_with("KEYWAYCTL_");
   });
   environment.push_back(ids);
+  // keywayctl would refuse a data directory that starts with "~", which etcd takes as it is written.
+  const std::filesystem::path here = ".";
   const ProgramResult result = RunSibling(
-      "keywayctl", {"import", "--skip-log-check", "--config", config_path_, "--", copy_.database_path()},
+      "keywayctl", {"import", "--skip-log-check", "--config", here / config_path_, "--", here / copy_.database_path()},
       environment, copy_.EncodeTail());
   if (result.exit_code != 0)
     return absl::AbortedError("the import failed: " + std::string(TrimSpace(result.errors)));

@@ -54,6 +54,7 @@ std::string CheckMember(const Settings& settings, const Outside& outside, const 
                         const EtcdCopy& copy, const ReviewPlan& review, CheckResults* results) {
   results->warnings = copy.warnings();
   results->Add(CheckFlags(settings, copy, &results->warnings));
+  results->Add(CheckNotEncrypting(outside.base));
   results->Add(files.CheckLeftovers());
   if (const absl::Status sizes = copy.CheckItemSizes(); absl::IsUnavailable(sizes)) {
     results->unchecked.push_back(absl::StrCat("the sizes of the values, because the database is unreadable (",

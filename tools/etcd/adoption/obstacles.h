@@ -11,6 +11,7 @@
 #include "adoption/adoption_files.h"
 #include "adoption/etcd_copy.h"
 #include "flags.h"
+#include "host/common/base_config.h"
 #include "host/common/member_summary.h"
 
 namespace keyway::etcd_flags {
@@ -22,6 +23,9 @@ EtcdCopy::Options MakeCopyOptions(const Settings& settings, const AdoptionFiles&
 
 // Checks that the flags permit the adoption of this copy, and adds the losses that they accept to `warnings`.
 absl::Status CheckFlags(const Settings& settings, const EtcdCopy& copy, std::vector<std::string>* warnings);
+
+// Checks that the member will not encrypt. It could not start beside etcd's files, which an adoption keeps in clear text.
+absl::Status CheckNotEncrypting(const base_config::BaseConfig& base);
 
 // Returns the expected result of an import, without making it.
 ImportedData EstimateImport(const StoreEstimate& store, const MemberSummary& member);
