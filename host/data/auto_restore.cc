@@ -7,6 +7,7 @@
 
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 #include <vector>
 
 #include "keyway/spawn.hpp"
@@ -24,8 +25,10 @@ std::string RunAutoRestore(const Config& config, const std::string& keywayctl, c
                            const std::map<std::string, uint64_t>& incarnations,
                            const std::function<bool()>& is_canceled) {
   const StartConfig& start = config.policy.start;
-  std::vector<std::string> words = {"keywayctl", "snapshot",   "restore", "--config",
-                                    config.file, "--data-dir", directory, "--write-out=json"};
+  // keywayctl would refuse a data directory that starts with "~", which etcd's flag takes as it is written.
+  const std::filesystem::path here = ".";
+  std::vector<std::string> words = {"keywayctl",        "snapshot",   "restore",        "--config",
+                                    here / config.file, "--data-dir", here / directory, "--write-out=json"};
   words.insert(words.end(), start.restore_flags.begin(), start.restore_flags.end());
   words.emplace_back("--");
   words.insert(words.end(), start.restore_from.begin(), start.restore_from.end());

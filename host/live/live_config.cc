@@ -79,12 +79,6 @@ LiveConfig::LiveConfig(const Config& config, Dependencies dependencies) : deps_(
   state_.ignores_cluster_settings = deps_.options->ignores_cluster_settings;
   state_.own = state_.in_force = ListOwnOptions(config, *deps_.plugins);
   SetLogLevel(state_.own);
-  for (const ConfigError& warning : FindDurationWarnings(config, *deps_.plugins)) {
-    Log(deps_.logger, KW_LOG_WARN, "duration_ambiguous", {{"reason", warning.message}});
-  }
-  for (const ConfigError& warning : FindPathWarnings(config, *deps_.plugins)) {
-    Log(deps_.logger, KW_LOG_WARN, "path_not_expanded", {{"reason", warning.message}});
-  }
 }
 
 OptionTable ListLoadedOptions(const Config& config, const PluginSet& plugins) {
@@ -292,13 +286,9 @@ std::optional<OptionTable> LiveConfig::ReadOwnOptions(ReloadReport* report) cons
   PluginSet plugins(&config, deps_.loader, deps_.services);
   if (!config.plugins.empty()) plugins.Load(&faults, deps_.plugins);
   if (faults.empty()) CheckRestoreDirectories(config, plugins, &faults);
-  if (faults.empty()) {
-    for (const ConfigError& warning : FindDurationWarnings(config, plugins))
-      report->warnings.push_back(warning.message);
-    for (const ConfigError& warning : FindPathWarnings(config, plugins))
-      report->warnings.push_back(warning.message);
-    return ListOwnOptions(config, plugins);
-  }
+  if (faults.empty()) CheckAmbiguousQuantities(config, plugins, &faults);
+  if (!IsGeneratedByLauncher(path)) CheckAmbiguousPaths(config, plugins, &faults);
+  if (faults.empty()) return ListOwnOptions(config, plugins);
   std::ranges::stable_sort(faults, {}, [](const ConfigError& fault) { return fault.place.line; });
   faults.resize(std::min(faults.size(), kReloadErrorsMax));
   for (const ConfigError& fault : faults) report->errors.push_back(FormatError(path, fault));
@@ -346,7 +336,6 @@ core::ReloadResult LiveConfig::ReportReload(const ReloadReport& report) {
   }
   result.error = absl::StrJoin(report.errors, "\n");
   if (!report.errors.empty()) return result;
-  result.warnings = report.warnings;
   result.applied = ListNames(report.applied);
   result.needs_restart = ListNames(state.pending_restart);
   for (const OptionChange& change : report.overridden) {

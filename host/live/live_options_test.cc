@@ -96,6 +96,35 @@ TEST(Overlay, SizesAndDurationsAreStoredInTheUnitsOfEveryRelease) {
   EXPECT_EQ(BindToAuthority(own, "node.log_level", "DEBUG"), "debug");
 }
 
+TEST(Overlay, AmbiguousValuesAreRefusedButStoredOnesStayUsable) {
+  EXPECT_NE(FaultOf("compaction.history_kept", "1M").find("30d"), std::string::npos);
+  EXPECT_NE(FaultOf("limits.quota_bytes", "8").find("8GiB"), std::string::npos);
+  EXPECT_EQ(FaultOf("limits.quota_bytes", "8B"), "");
+
+  const OptionTable table = OverlaySettings(ReadTable(""), {{"limits.quota_bytes", "8"}, {"node.slow_request", "1M"}});
+
+  EXPECT_EQ(Describe(table, "limits.quota_bytes"), "8 cluster");
+  EXPECT_EQ(Describe(table, "node.slow_request"), "1m cluster");
+}
+
+TEST(Overlay, MinutesThatAnEarlierReleaseStoredAreReportedAndDeleteNoBackups) {
+  static constexpr kw_config_field kRetention = {"retention", "duration(0..3153600000000)", "0s", ""};
+  OptionTable own = ReadTable("");
+  own.push_back({.section = "backup",
+                 .option = {.key = "retention", .values = {"0"}},
+                 .field = &kRetention,
+                 .liveness = Liveness::kCluster});
+  for (const auto& [name, in_force] : {std::pair("backup.retention", "1488h"), {"compaction.history_kept", "2m"}}) {
+    const OptionTable old = OverlaySettings(own, {{name, "2m"}});
+    EXPECT_EQ(FindOption(old, name)->Value(), in_force);
+    EXPECT_NE(FindOption(old, name)->error.find("to 2m or to 60d"), std::string::npos);
+
+    const OptionTable confirmed = OverlaySettings(own, {{name, BindToAuthority(own, name, "2m")}});
+    EXPECT_EQ(FindOption(confirmed, name)->Value(), "2m");
+    EXPECT_EQ(FindOption(confirmed, name)->error, "");
+  }
+}
+
 TEST(Overlay, UnusableStoredSettingsLeaveTheFileInForce) {
   const OptionTable table = OverlaySettings(ReadTable(DemoSection("")), {{"limits.quota_bytes", "lots"},
                                                                          {"cache.bytes", "1GiB"},

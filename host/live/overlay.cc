@@ -6,15 +6,18 @@
 #include <vector>
 
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "host/system/stderr_logger.h"
 #include "kernel/config/bounds.h"
+#include "text/ambiguous_value.h"
 
 namespace keyway {
 namespace {
 
 constexpr char kHistoryKept[] = "compaction.history_kept";
 constexpr char kRevisionsKept[] = "compaction.revisions_kept";
+constexpr char kBackupRetention[] = "backup.retention";
 constexpr char kRequestLimit[] = "limits.request_bytes_max";
 constexpr char kQuota[] = "limits.quota_bytes";
 constexpr std::string_view kAuthorityMark = "\n# set for ";
@@ -87,6 +90,26 @@ void ChooseCompaction(OptionTable* table) {
   unused.source = OptionSource::kCluster;
 }
 
+// Releases up to 0.8 took "6M" for minutes, and stored it as "6m". Later ones store the minutes of an option that deletes
+// data in seconds. Returns the number in such an option's text if that may have been meant as months, or else 0.
+uint32_t ParseDoubtfulMinutes(const NamedOption& entry, const std::string& text) {
+  uint32_t count = 0;
+  const bool deletes_data = entry.Name() == kHistoryKept || entry.Name() == kBackupRetention;
+  const bool is_in_minutes = text.ends_with('m') || text.ends_with('M');
+  return deletes_data && is_in_minutes && absl::SimpleAtoi(text.substr(0, text.size() - 1), &count) ? count : 0;
+}
+
+// Backups get the reading that deletes nothing. The history does not, because minutes are usual there, and months of
+// history would fill the store and stop all writes.
+void ResolveDoubtfulMinutes(const std::string& stored, NamedOption* entry) {
+  const uint64_t count = ParseDoubtfulMinutes(*entry, stored);
+  if (count == 0 || !entry->error.empty()) return;
+  const bool is_months = entry->Name() == kBackupRetention && !AssignSetting(absl::StrCat(count * 31, "d"), entry);
+  entry->error = absl::StrCat(entry->Name(), ": the stored value ", stored, " is ambiguous, because an earlier release also stored ",
+                              count, "M that way. It counts ", is_months ? "months" : "minutes",
+                              " until you set it again, to ", count, "m or to ", count * 30, "d");
+}
+
 // Members of release 0.4.0 read fewer units and only one spelling of a choice, and must apply the same value.
 std::string NormalizeQuantity(NamedOption entry, const std::string& value) {
   if (entry.field == nullptr) return value;
@@ -95,7 +118,20 @@ std::string NormalizeQuantity(NamedOption entry, const std::string& value) {
       kind != OptionType::Kind::kEnum) {
     return value;
   }
-  return AssignSetting(value, &entry) ? value : entry.Value();
+  if (AssignSetting(value, &entry)) return value;
+  const uint64_t minutes = ParseDoubtfulMinutes(entry, entry.Value());
+  return minutes == 0 ? entry.Value() : absl::StrCat(minutes * 60, "s");
+}
+
+// `entry` has the value of a new setting.
+std::optional<std::string> FindAmbiguity(const NamedOption& entry) {
+  const Option& option = entry.option;
+  const bool is_path = std::string_view(entry.field->type) == "path" || IsPathName(option.key);
+  for (const std::string& value : option.values) {
+    if (auto reason = FindAmbiguousQuantity(entry.field->type, option.literal, value)) return reason;
+    if (auto reason = FindAmbiguousPath(value, is_path)) return reason;
+  }
+  return std::nullopt;
 }
 
 void FollowRequestLimit(OptionTable* table) {
@@ -119,6 +155,7 @@ OptionTable OverlaySettings(OptionTable own, const core::ClusterSettings& settin
     const bool is_for_entry = stored.authority.empty() || stored.authority == entry->authority;
     entry->error =
         is_for_entry ? AssignSetting(stored.value, entry).value_or("") : ExplainOtherAuthority(name);
+    ResolveDoubtfulMinutes(stored.value, entry);
   }
   ChooseCompaction(&own);
   FollowRequestLimit(&own);
@@ -208,6 +245,7 @@ std::optional<std::string> FindSettingFault(const OptionTable& own, const core::
     return absl::StrCat(name, ": the value is empty. To set an empty list, write []");
   }
   if (std::optional<std::string> fault = AssignSetting(value, &entry)) return fault;
+  if (const std::optional<std::string> reason = FindAmbiguity(entry)) return name + ": " + *reason;
   if ((name != kHistoryKept && name != kRevisionsKept) || entry.option.values.front() == "0")
     return std::nullopt;
   const auto stored = current.find(name == kHistoryKept ? kRevisionsKept : kHistoryKept);

@@ -39,13 +39,13 @@
 #include "host/data/recover.h"
 #include "host/data/data_plugins.h"
 #include "host/system/service_manager.h"
-#include "host/data/set_aside_data.h"
 #include "host/common/config_file.h"
 #include "host/common/distribution.h"
 #include "host/common/environment.h"
 #include "host/common/generated_cluster.h"
 #include "host/common/generated_config.h"
 #include "host/common/installation.h"
+#include "host/common/restart_check.h"
 #include "host/start/config_checks.h"
 #include "host/start/core_options.h"
 #include "host/telemetry/disk_metrics.h"
@@ -138,13 +138,15 @@ class Daemon {
     // After a syntax error there is nothing to load.
     if (!config_.plugins.empty()) plugins.Load(&errors);
     if (!is_offline && errors.empty()) CheckRestoreDirectories(config_, plugins, &errors);
+    if (errors.empty()) CheckAmbiguousQuantities(config_, plugins, &errors);
+    // The launcher and keywayctl generate configurations from flags that they have judged, and that may be etcd's.
+    const bool is_generated = IsGeneratedConfig(config_text) || (is_offline && IsDescriptorPath(options_.config_file));
+    if (!is_generated) CheckAmbiguousPaths(config_, plugins, &errors);
     if (restart_check) {
       if (errors.empty()) std::fputs(EncodeOptions(ListLoadedOptions(config_, plugins)).c_str(), stdout);
       const int code = FinishRestartCheck(*restart_check, config_, plugins, errors, file_error_count);
       return std::fflush(stdout) == 0 ? code : kExitNoMemory;  // The output is a file in memory.
     }
-    // A node that starts logs these warnings instead. Beside an error, they explain why a file was not found.
-    if (options_.check_only || is_offline || !errors.empty()) PrintWarnings(config_, FindPathWarnings(config_, plugins));
     if (options_.check_only && errors.empty()) ReviewDeployment(config_, plugins, &errors);
     if (!errors.empty()) {
       std::fputs(FormatErrors(options_.config_file, errors).c_str(), stderr);
@@ -468,7 +470,6 @@ class Daemon {
     if (const std::string warning = ReviewMasterKeyFile(config_); !warning.empty()) {
       Log(&logger_, KW_LOG_WARN, "master_key_unprotected", {{"reason", warning}});
     }
-    ReportSetAsideData(config_, &logger_, &metrics_);
     const std::string fault = FindClearLeftovers(config_);
     return fault.empty() ? LoadMasterKeys(config_, /*keeps_form=*/false, &keys_) : fault;
   }

@@ -2,7 +2,6 @@
 #include "host/policy/change_warnings.h"
 
 #include <optional>
-#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -12,10 +11,8 @@
 namespace keyway::core {
 namespace {
 
-// A smaller size was probably meant to have a unit.
+// A smaller store is full after a few writes.
 constexpr uint64_t kPlausibleStoreBytesMin = 1U << 20;
-constexpr int64_t kPlausibleRuleBytesMin = 1000;
-constexpr const char* kUnitHint = " Is the unit missing?";
 
 // `subject` begins the sentence.
 void WarnIfFull(const char* subject, const Quota& quota, const mvcc::KeyTotals& usage, Warnings* warnings) {
@@ -65,8 +62,7 @@ Warnings FindOptionWarnings(const LiveOptions& before, const LiveOptions& after,
     if (is_tiny || store.used_bytes >= quota_bytes / 10 * 9) {
       warnings.push_back(absl::StrCat("The store uses ", store.used_bytes, " bytes, so a quota of ",
                                       quota_bytes, " bytes ", store.used_bytes >= quota_bytes ? "" : "soon ",
-                                      "raises the NOSPACE alarm and stops all writes.",
-                                      is_tiny ? kUnitHint : ""));
+                                      "raises the NOSPACE alarm and stops all writes."));
     }
   }
   if (after.request_bytes_max < before.request_bytes_max &&
@@ -89,9 +85,6 @@ Warnings FindQuotaWarnings(const Quotas& quotas, const Quota& quota, const mvcc:
   if (!quota.is_report_only) {
     if (quota.prefix.empty()) warnings.emplace_back("The prefix is empty, so the quota applies to all keys.");
     WarnIfFull(quota.is_for_each_child ? "A child" : "The prefix", quota, usage, &warnings);
-    if (quota.bytes_max != 0 && quota.bytes_max < kPlausibleRuleBytesMin) {
-      warnings.push_back(absl::StrCat("The limit is only ", quota.bytes_max, " bytes.", kUnitHint));
-    }
   }
   const auto found = quotas.by_prefix().find(quota.prefix);
   if (found == quotas.by_prefix().end()) return warnings;
@@ -132,10 +125,6 @@ Warnings FindLimitWarnings(const limits::Rule* maybe_replaced, const limits::Rul
     warnings.emplace_back("This blocks your own reads and writes. You can still remove the rule.");
   } else if (rule.HasRate() && is_for_everyone && (selector.prefix.empty() || selector.prefix == "/")) {
     warnings.emplace_back("All clients will share this rate, including their heartbeats and locks.");
-  }
-  if (rule.bytes_per_second != 0 && std::cmp_less(rule.bytes_per_second, kPlausibleRuleBytesMin)) {
-    warnings.push_back(
-        absl::StrCat("The rate is only ", rule.bytes_per_second, " bytes per second.", kUnitHint));
   }
   if (maybe_replaced == nullptr) return warnings;
   // A block has no rates by design, but it should not outlast a temporary rule unnoticed.

@@ -20,7 +20,7 @@ void ExpectWarning(const Warnings& warnings, std::string_view part) {
 
 TEST(ChangeWarnings, CompareOptionsWithTheStore) {
   const StoreSizes store = {.used_bytes = 100'000'000, .largest_record_bytes = 50'000};
-  ExpectWarning(FindOptionWarnings({}, {.quota_bytes = 8}, {}), "Is the unit missing?");
+  ExpectWarning(FindOptionWarnings({}, {.quota_bytes = 8}, {}), "soon raises");
   ExpectWarning(FindOptionWarnings({}, {.quota_bytes = 80'000'000}, store), "bytes raises the NOSPACE");
   ExpectWarning(FindOptionWarnings({}, {.quota_bytes = 105'000'000}, store), "soon raises");
   ExpectWarning(FindOptionWarnings({}, {.quota_bytes = 200'000'000}, store), "");
@@ -37,7 +37,6 @@ TEST(ChangeWarnings, CompareAQuotaWithItsUsageAndItsPredecessor) {
   ExpectWarning(FindQuotaWarnings(quotas, {.prefix = "/a/", .keys_max = 10}, {9, 0}), "");
   ExpectWarning(FindQuotaWarnings(quotas, {.prefix = "/a/", .keys_max = 10}, {10, 0}), "already has 10 keys");
   ExpectWarning(FindQuotaWarnings(quotas, {.prefix = "/a/", .bytes_max = 5000}, {1, 6000}), "6000 bytes");
-  ExpectWarning(FindQuotaWarnings(quotas, {.prefix = "/a/", .bytes_max = 100}, {}), "unit");
   ExpectWarning(FindQuotaWarnings(quotas, {.prefix = "", .keys_max = 10}, {}), "all keys");
   ExpectWarning(FindQuotaWarnings(quotas, {.prefix = "", .is_report_only = true, .keys_max = 1}, {5, 0}), "");
   quotas.Set({KW_RULE_QUOTA, 0, ToSlice("prefix:"), ToSlice("keys=5")});
@@ -58,7 +57,6 @@ TEST(ChangeWarnings, NameWhatALimitDropsAndWhomItBlocks) {
                 "drops its request rate, expiry.");
   ExpectWarning(check("user=a", "requests=9 priority=low", "requests=5"), "");
   ExpectWarning(check("user=a", "block=1", "requests=5"), "");
-  ExpectWarning(check("user=a", "bytes=10"), "unit");
   ExpectWarning(check("user=root", "block=1"), "your own");
   ExpectWarning(check("address=10.0.0.0/8", "block=1"), "your own");
   ExpectWarning(check("address=10.1.0.0/16", "block=1"), "");

@@ -12,23 +12,11 @@
 #include "host/policy/quota_usage.h"
 #include "kernel/state/key_prefix.h"
 #include "keyway/closed_prefix.h"
-#include "keyway/option.h"
-#include "text/duration_warning.h"
 
 namespace keyway::core {
 namespace {
 
 bool IsChecked(const Answer& answer) { return (answer.request().flags & KW_REQ_CHECKED) != 0; }
-
-// A duration is stored in lower case, a size in a unit of bytes, and text unchanged.
-std::optional<std::string> FindSettingWarning(const std::string& name, std::string_view given,
-                                              std::string_view stored) {
-  stored = stored.substr(0, stored.find('\n'));  // An authenticator's identity may follow.
-  int64_t ms = 0;
-  if (stored == given || kw_parse_duration(ToSlice(stored), &ms) == 0 || ms == 0) return std::nullopt;
-  const std::optional<std::string> warning = FindDurationWarning(given);
-  return warning ? std::optional(name + ": " + *warning) : std::nullopt;
-}
 
 void ProposeOrWarn(Kernel kernel, Answer answer, const Warnings& warnings, std::string value = "") {
   if (warnings.empty() || !IsChecked(answer))
@@ -272,14 +260,9 @@ void RuleRequests::ProposeSetting(Answer answer, const std::string& error) {
                        absl::StrCat("the value is too long: shorten it by ",
                                     value.size() - KW_RULE_VALUE_BYTES_MAX, " bytes"));
   }
-  const std::optional<std::string> warning = FindSettingWarning(name, ToView(change.rule.value), value);
-  if (!IsChecked(answer)) {
-    if (warning) Log(kernel_.logger(), KW_LOG_WARN, "duration_ambiguous", {{"reason", *warning}});
-    return kernel_.ProposeRuleChange(std::move(answer), std::move(value));
-  }
+  if (!IsChecked(answer)) return kernel_.ProposeRuleChange(std::move(answer), std::move(value));
   CompareOptions(std::move(answer), maybe_settings_->PreviewOptions(settings_), after,
-                 [this, value, warning](Answer compared, Warnings warnings) {
-                   if (warning) warnings.push_back(*warning);
+                 [this, value](Answer compared, const Warnings& warnings) {
                    ProposeOrWarn(kernel_, std::move(compared), warnings, value);
                  });
 }

@@ -20,7 +20,7 @@
 #include "host/start/start_policy.h"
 #include "kernel/config/deployment.h"
 #include "keyway/url.hpp"
-#include "text/duration_warning.h"
+#include "text/ambiguous_value.h"
 
 namespace keyway {
 
@@ -34,18 +34,14 @@ void CheckRestoreDirectories(const Config& config, const PluginSet& plugins,
        "[node] data_dir. Remove the `dir` options, or run `keywayctl snapshot restore` instead"});
 }
 
-std::vector<ConfigError> FindDurationWarnings(const Config& config, const PluginSet& plugins) {
-  std::vector<ConfigError> warnings;
+void CheckAmbiguousQuantities(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors) {
   const auto review = [&](const std::string& label, const Options& options,
                           std::span<const kw_config_field> fields) {
     for (const kw_config_field& field : fields) {
       const Option* const option = options.Find(field.key);
-      if (option == nullptr || option->places.empty() ||
-          !std::string_view(field.type).starts_with("duration"))
-        continue;
-      if (const auto warning = FindDurationWarning(option->literal)) {
-        warnings.push_back({option->places.front(), label + "." + option->key + ": " + *warning});
-      }
+      if (option == nullptr || option->places.empty() || option->is_list) continue;
+      if (const auto reason = FindAmbiguousQuantity(field.type, option->literal, option->values.front()))
+        errors->push_back({option->places.front(), label + "." + option->key + ": " + *reason});
     }
   };
   for (const Config::KernelSection& section : config.kernel_sections) {
@@ -56,7 +52,6 @@ std::vector<ConfigError> FindDurationWarnings(const Config& config, const Plugin
     const kw_descriptor& descriptor = plugins.DescriptorOf(i);
     review(config.plugins[i].label, options[i], {descriptor.fields, descriptor.field_count});
   }
-  return warnings;
 }
 
 void CheckObserverDirectories(const Config& config, const PluginSet& plugins,
@@ -82,10 +77,10 @@ void CheckObserverDirectories(const Config& config, const PluginSet& plugins,
 }
 
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors) {
-  std::vector<ConfigError> warnings = FindDurationWarnings(config, plugins);
-  warnings.insert(warnings.end(), plugins.warnings().begin(), plugins.warnings().end());
+  std::vector<ConfigError> warnings = plugins.warnings();
   CheckDeployment(config, plugins.ListenClientUrls(), errors, &warnings);
   CheckMasterKeyFile(config, errors);
+  if (std::string fault = FindClearLeftovers(config); !fault.empty()) errors->push_back({{}, std::move(fault)});
   CheckStartFiles(config, errors, &warnings);
   CheckObserverDirectories(config, plugins,
                            &warnings);  // The service may run as another user than this check.

@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-#include "text/path_warning.h"
+#include "text/ambiguous_value.h"
 
 namespace keyway {
 namespace {
@@ -23,7 +23,7 @@ void AddValues(const std::string& label, const Options& options, std::span<const
       return field.key == option.key && std::string_view(field.type) == "path";
     });
     const bool is_path = has_path_type || IsPathName(option.key);
-    // A default that is derived from data_dir would repeat its warning.
+    // A default that is derived from data_dir would repeat its error.
     if (option.line == 0 || (option.is_secret && !option.key.ends_with("_file"))) continue;
     for (size_t i = 0; i < option.values.size(); ++i) {
       const SourcePlace place = i < option.places.size() ? option.places[i] : SourcePlace();
@@ -68,13 +68,11 @@ std::vector<std::string> ListNamedPaths(const Config& config, const PluginSet& p
   return paths;
 }
 
-std::vector<ConfigError> FindPathWarnings(const Config& config, const PluginSet& plugins) {
-  std::vector<ConfigError> warnings;
+void CheckAmbiguousPaths(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors) {
   for (const OptionValue& value : ListValues(config, plugins)) {
-    if (const auto warning = FindPathWarning(value.text, value.is_path))
-      warnings.push_back({value.place, value.name + ": " + *warning});
+    if (const auto reason = FindAmbiguousPath(value.text, value.is_path))
+      errors->push_back({value.place, value.name + ": " + *reason});
   }
-  return warnings;
 }
 
 }  // namespace keyway

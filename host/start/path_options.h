@@ -14,7 +14,7 @@ namespace keyway {
 // Returns the paths that the options and the plugins' names contain. It also works after a Load() with errors.
 std::vector<std::string> ListNamedPaths(const Config& config, const PluginSet& plugins);
 
-// Returns a warning for each path with a "~" or a variable. It also works after a Load() with errors.
-std::vector<ConfigError> FindPathWarnings(const Config& config, const PluginSet& plugins);
+// Adds an error for each path with a "~" or a variable. It also works after a Load() with errors.
+void CheckAmbiguousPaths(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors);
 
 }  // namespace keyway

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // No program expands "~" or "$VARIABLE" in a path. A service, an operator's shell and root have different variables, so one
-// configuration would name different data for each of them. Every program warns of such a path instead.
+// configuration would name different data for each of them. Keyway's own options and flags refuse such a path
+// (ambiguous_value.h). etcd's flags must take it as it is written, so they warn.
 #pragma once
 
 #include <algorithm>
@@ -43,17 +44,19 @@ inline std::string_view FindUnexpandedPart(std::string_view path) {
   return {};
 }
 
-// Returns a warning if `value` is a path that a shell would have expanded. Without `is_path`, only the URL of a file or a
-// Unix socket counts as a path.
-inline std::optional<std::string> FindPathWarning(std::string_view value, bool is_path = true) {
-  std::string_view path = value;
+// Returns the path in `value`, or an empty text. Without `is_path`, only the URL of a file or a Unix socket has one.
+inline std::string_view ExtractPath(std::string_view value, bool is_path) {
   for (const std::string_view scheme : {"unix:", "unixs:", "file:"}) {
     if (!value.starts_with(scheme)) continue;
-    path.remove_prefix(scheme.size());
-    if (path.starts_with("//")) path.remove_prefix(2);
-    is_path = true;
+    value.remove_prefix(scheme.size());
+    return value.substr(value.starts_with("//") ? 2 : 0);
   }
-  const std::string_view part = is_path ? FindUnexpandedPart(path) : std::string_view();
+  return is_path ? value : std::string_view();
+}
+
+// Returns a warning if `value` has a path that a shell would have expanded.
+inline std::optional<std::string> FindPathWarning(std::string_view value, bool is_path = true) {
+  const std::string_view path = ExtractPath(value, is_path), part = FindUnexpandedPart(path);
   if (part.empty()) return std::nullopt;
   return "\"" + std::string(part) + "\" is not expanded, so " + std::string(value) +
          " is used as it is written" + (part.data() == path.data() ? ", below the working directory" : "") +

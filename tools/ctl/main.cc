@@ -234,8 +234,7 @@ int Run(const Arguments& words) {
   if (error.empty()) error = ReadEnvironment(command->parent());
   if (!error.empty()) return ReportUsageError(*command, error);
   if (const int code = CheckFlagValues(command); code != kOk) return code;
-  for (const std::string& warning : FindPathWarnings(command, arguments))
-    std::fprintf(stderr, "Warning: %s.\n", EscapeControls(warning).c_str());
+  if (const int code = CheckTypedPaths(command, arguments); code != kOk) return code;
   ResolveZeroTimeouts(&context);
   context.accepts_closed_prefixes = !ActsAsApplication(command);
   if (RunsAsEtcdTool()) WaitForStartingServers(&root, &context);

@@ -6,6 +6,7 @@
 
 #include "draft.h"
 #include "layout/engine_files.h"
+#include "text/ambiguous_value.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -43,6 +44,19 @@ constexpr FlagOption kDecidedOptions[] = {
     {"tls-min-version", "auth-mtls", "min_version"},
     {"tls-max-version", "auth-mtls", "max_version"},
     {"peer-skip-client-san-verification", "transport", "peer_name_check"}};
+
+// keywayd takes all paths of a generated configuration as they are written, because some come from etcd's flags.
+std::string FindAmbiguousBasePath(const BaseConfig& base) {
+  for (const base_config::Section& section : base.sections) {
+    for (const base_config::Option& option : section.options) {
+      for (const std::string& text : option.texts) {
+        if (const auto reason = FindAmbiguousPath(text, IsPathName(option.name)))
+          return section.name + "." + option.key + " in " + section.file + ": " + *reason;
+      }
+    }
+  }
+  return "";
+}
 
 std::string AdoptValue(std::string_view flag, const std::string& value, const std::string& source,
                        Settings* settings) {
@@ -146,6 +160,7 @@ void WarnOfOverriddenOptions(Draft* draft, const BaseConfig& base) {
 Failure LoadBase(const std::string& root, Settings* settings, BaseConfig* base) {
   const std::string file = settings->Value("base-config");
   std::string error(base_config::Load(root, file, base).message());
+  if (error.empty()) error = FindAmbiguousBasePath(*base);
   if (error.empty()) error = AdoptOptions(*base, settings);
   if (error.empty()) error = AdoptMembers(*base, settings);
   if (!error.empty()) return {1, error};

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "draft.h"
+#include "text/ambiguous_value.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -107,7 +108,7 @@ void TakeNode(Draft* draft, const base_config::BaseConfig& base) {
   if (const int64_t quota = draft->settings.Number("quota-backend-bytes"); quota != 0) {
     // etcd's "no limit" is below 0.
     SetNumber(draft, "quota-backend-bytes", "limits.quota_bytes", std::max<int64_t>(quota, 0),
-              {0, int64_t{1} << 50});
+              {0, int64_t{1} << 50, quota > 0 && quota < kBareDiskBytesMin ? "B" : ""});
   }
   draft->toml.SetDefault("limits", "auto_disarm", "false", "as in etcd, an operator disarms NOSPACE");
   // In etcd 3.4 and 3.5, this flag is the threshold of the only warning about slow requests.

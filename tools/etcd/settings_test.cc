@@ -57,7 +57,7 @@ TEST(GoSyntax, IntegersTakeEveryBaseAndUnderscores) {
     EXPECT_HAS(Translate({"--max-txn-ops=" + text}), "exit 2: invalid value") << text;
   }
   EXPECT_HAS(Translate({"--max-txn-ops=18446744073709551615"}), "txn_ops_max = 1000000 ");
-  EXPECT_HAS(Translate({"--quota-backend-bytes=+0x400"}), "quota_bytes = 1024 ");
+  EXPECT_HAS(Translate({"--quota-backend-bytes=+0x400"}), "quota_bytes = \"1024B\" ");
   EXPECT_HAS(Translate({"--quota-backend-bytes=-9223372036854775808"}), "quota_bytes = 0 ");
   EXPECT_HAS(Translate({"--quota-backend-bytes=9223372036854775808"}), "exit 2");
   EXPECT_HAS(Translate({"--max-concurrent-streams=4294967296"}), "exit 2");

@@ -12,6 +12,7 @@
 #include "go_syntax/values.h"
 #include "keyway/option.h"
 #include "keyway/slice.hpp"
+#include "text/ambiguous_value.h"
 #include "text/calendar_time.h"
 
 namespace keyway {
@@ -176,6 +177,7 @@ int64_t ReadWallClockMs() {
 std::string ParsePointInTime(std::string_view text, int64_t now_ms, int64_t* time_ms) {
   const std::string_view trimmed = go_syntax::TrimSpace(text);
   const std::optional<int64_t> age_ms = ParseAgeMs(trimmed);
+  if (const auto reason = age_ms ? FindAmbiguousDuration(trimmed) : std::nullopt) return "--time: " + *reason;
   std::string fault;
   const std::optional<int64_t> parsed =
       age_ms ? std::optional(now_ms - *age_ms) : ParseTimestampMs(trimmed, &fault);

@@ -7,11 +7,13 @@ import test from "node:test";
 import { encodeUtf8 } from "../web/js/lib/bytes.js";
 import { formatBytes } from "../web/js/lib/format.js";
 import { quoteForShell } from "../web/js/lib/shell.js";
-import { formatExactSize, parseSize } from "../web/js/lib/size.js";
+import { formatExactSize, parseLimitSize, parseSize } from "../web/js/lib/size.js";
 
 test("a size survives formatting and parsing", () => {
   assert.equal(parseSize(" 10 mib "), 10n << 20n);
   assert.equal(parseSize("7"), 7n);
+  assert.throws(() => parseLimitSize("7"), /ambiguous.*7B/);
+  assert.deepEqual(["7B", "0", "4096"].map(parseLimitSize), [7n, 0n, 4096n]);
   for (const bytes of [1n, 1000n, 1025n, 3n << 30n, 5_000_000n])
     assert.equal(parseSize(formatExactSize(bytes)), bytes);
 });

@@ -40,7 +40,7 @@ def nearly_full_store(scene: Scene) -> Steps:
         put(node, b"/blue/%d" % number, os.urandom(500_000))
     node.client.hash_kv()  # The size counts only the writes that have reached the store.
     restart(node)
-    scene.run_ctl("settings", "set", "limits.quota_bytes", round(node.client.status().dbSizeInUse / 0.89))
+    scene.run_ctl("settings", "set", "limits.quota_bytes", f"{node.client.status().dbSizeInUse / 0.89:.0f}B")
     finding = yield Expected("cluster", r"\d+ % of .*quota")
     scene.follow(finding, "settings set limits.quota_bytes", SIZE="1GiB")
 

@@ -299,7 +299,7 @@ def test_print_config_checks_the_base_file_but_not_the_files_of_flags(tmp_path):
 
     (tmp_path / "base.toml").write_text('[compaction]\nhistory_kept = "6M"\n')
     done = run(*command, cwd=tmp_path)
-    assert done.returncode == 0 and "base.toml:2: warning: compaction.history_kept: the M" in done.stderr
+    assert done.returncode == 2 and 'base.toml:2: compaction.history_kept: "6M" is ambiguous' in done.stderr
 
     (tmp_path / "base.toml").write_text('[[auth]]\nplugin = "auth-mtls"\nmin_version = "1.3"\n')
     done = run(*command, "--listen-client-urls=https://127.0.0.1:1", "--auto-tls", cwd=tmp_path)
@@ -315,24 +315,3 @@ def test_only_the_log_file_follows_the_umask(member, tmp_path):
         os.umask(previous)
     modes = [(tmp_path / name).stat().st_mode & 0o777 for name in ("etcd.log", "default.etcd/member")]
     assert modes == [0o640, 0o700]
-
-
-def test_a_capital_m_in_a_duration_causes_a_warning_wherever_it_is_set(member, tmp_path):
-    def warns(*words: str) -> bool:
-        done = run(paths.KEYWAYCTL, f"--endpoints={member.endpoint}", *words, cwd=tmp_path)
-        assert done.returncode == 0, done.stderr
-        return "means minutes, not months" in done.stdout + done.stderr
-
-    (tmp_path / "base.toml").write_text('[compaction]\nhistory_kept = "6M"\n[cache]\nbytes = "8M"\n')
-    member.start("--base-config=base.toml").wait_ready()
-    assert (tmp_path / "node.log").read_text().count("duration_ambiguous") == 1
-    assert warns("reload")
-    assert warns("settings", "set", "compaction.history_kept", "12 M")
-    wait_until(
-        "the second warning", lambda: (tmp_path / "node.log").read_text().count("duration_ambiguous") == 2
-    )
-    assert warns("lease", "grant", "1M")
-    assert warns("get", "k", "--command-timeout=1M")
-    assert warns("events", "--since=1M")
-    assert not warns("settings", "set", "compaction.history_kept", "12Min")
-    assert not warns("settings", "set", "limits.quota_bytes", "900M")

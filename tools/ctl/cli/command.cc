@@ -72,9 +72,11 @@ std::string Command::Set(Flag* flag, const std::string& text) {
     if (!why.empty()) return invalid + why;
   } else if (auto* const number = std::get_if<int64_t*>(&flag->value)) {
     const std::string why = ParseIntegerLiteral(text, *number);
-    if (!why.empty() && !ParseWithUnit(text, flag->unit, *number)) return invalid + why;
+    if (!why.empty() && !ParseWithUnit(text, flag->unit, *number))
+      return invalid + (flag->unit == NumberUnit::kSeconds ? ExplainBadDuration(text, why) : why);
   } else if (auto* const duration = std::get_if<std::chrono::nanoseconds*>(&flag->value)) {
-    if (!ParseDuration(text, *duration)) return invalid + "time: invalid duration " + Quoted(text);
+    if (!ParseDuration(text, *duration))
+      return invalid + ExplainBadDuration(text, "time: invalid duration " + Quoted(text));
   } else if (auto* const texts = std::get_if<std::vector<std::string>*>(&flag->value)) {
     if (!is_again) (*texts)->clear();  // The default.
     (*texts)->push_back(text);

@@ -4,10 +4,10 @@
 #include <algorithm>
 
 #include "cli/context.h"
-#include "cli/duration_warning.h"
 #include "cli/etcd_names.h"
 #include "keyway/option.h"
 #include "keyway/slice.hpp"
+#include "text/ambiguous_value.h"
 
 namespace keyway::ctl {
 namespace {
@@ -19,8 +19,7 @@ bool ParseFlagDuration(std::string_view text, int64_t* ns) {
   std::string spelled(text.substr(is_negative ? 1 : 0));
   if (is_negative && spelled.starts_with('+')) return false;
   if (spelled.find_last_of("0123456789.") == spelled.size() - 1) spelled += 's';
-  if (kw_parse_duration_scaled(Slice(spelled), 0, ns) == 0) return false;
-  WarnIfAmbiguous(text);
+  if (FindAmbiguousDuration(text) || kw_parse_duration_scaled(Slice(spelled), 0, ns) == 0) return false;
   if (is_negative) *ns = -*ns;
   return true;
 }
@@ -67,9 +66,11 @@ bool ParseByteSize(const std::string& text, int64_t* bytes) {
 bool ParseWithUnit(std::string_view text, NumberUnit unit, int64_t* out) {
   if (unit == NumberUnit::kNone || RunsAsEtcdTool()) return false;
   if (unit == NumberUnit::kBytes) return kw_parse_bytes(Slice(text), out) != 0;
-  if (kw_parse_duration_scaled(Slice(text), 9, out) == 0) return false;
-  WarnIfAmbiguous(text);
-  return true;
+  return !FindAmbiguousDuration(text) && kw_parse_duration_scaled(Slice(text), 9, out) != 0;
+}
+
+std::string ExplainBadDuration(std::string_view text, const std::string& etcd_text) {
+  return RunsAsEtcdTool() ? etcd_text : FindAmbiguousDuration(text).value_or(etcd_text);
 }
 
 }  // namespace keyway::ctl

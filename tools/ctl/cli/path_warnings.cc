@@ -2,11 +2,16 @@
 #include "cli/path_warnings.h"
 
 #include <algorithm>
+#include <cstdio>
+#include <optional>
 #include <string_view>
 #include <variant>
 
 #include "absl/strings/match.h"
-#include "text/path_warning.h"
+#include "cli/context.h"
+#include "cli/etcd_names.h"
+#include "output/output.h"
+#include "text/ambiguous_value.h"
 
 namespace keyway::ctl {
 namespace {
@@ -26,6 +31,10 @@ std::vector<std::string> ListFlagTexts(const Command::Flag& flag) {
   return {};
 }
 
+std::optional<std::string> JudgeTypedPath(std::string_view text, bool is_path) {
+  return RunsAsEtcdTool() ? FindPathWarning(text, is_path) : FindAmbiguousPath(text, is_path);
+}
+
 void AddFlagWarnings(const Command::Flag& flag, std::vector<std::string>* warnings) {
   for (std::string text : ListFlagTexts(flag)) {
     bool is_path = IsPathName(flag.name) || std::ranges::count(kOtherPathFlags, flag.name) != 0;
@@ -35,12 +44,10 @@ void AddFlagWarnings(const Command::Flag& flag, std::vector<std::string>* warnin
       text.erase(0, equals + 1);
     }
     if (!is_path && flag.name != "endpoints") continue;
-    if (const auto warning = FindPathWarning(text, is_path))
+    if (const auto warning = JudgeTypedPath(text, is_path))
       warnings->push_back("--" + flag.name + ": " + *warning);
   }
 }
-
-}  // namespace
 
 std::vector<std::string> FindPathWarnings(Command* command, const Arguments& arguments) {
   std::vector<std::string> warnings;
@@ -54,9 +61,19 @@ std::vector<std::string> FindPathWarnings(Command* command, const Arguments& arg
   };
   if (std::ranges::none_of(kPathArgumentWords, is_in_usage)) return warnings;
   for (const std::string& argument : arguments) {
-    if (const auto warning = FindPathWarning(argument)) warnings.push_back(*warning);
+    if (const auto warning = JudgeTypedPath(argument, /*is_path=*/true)) warnings.push_back(*warning);
   }
   return warnings;
+}
+
+}  // namespace
+
+int CheckTypedPaths(Command* command, const Arguments& arguments) {
+  for (const std::string& text : FindPathWarnings(command, arguments)) {
+    if (!RunsAsEtcdTool()) return Fail(kBadArguments, text);
+    std::fprintf(stderr, "Warning: %s.\n", EscapeControls(text).c_str());
+  }
+  return kOk;
 }
 
 }  // namespace keyway::ctl

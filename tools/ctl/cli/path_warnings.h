@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Warns of a "~" or a "$VARIABLE" that the shell has left in a path, as it does in --data-dir=~/x.
+// Finds a "~" or a "$VARIABLE" that the shell has left in a path, as it does in --data-dir=~/x.
 #pragma once
 
 #include <string>
@@ -10,7 +10,8 @@
 
 namespace keyway::ctl {
 
-// Returns the warnings about the flags and the arguments of a parsed command.
-std::vector<std::string> FindPathWarnings(Command* command, const Arguments& arguments);
+// Refuses such a path in the flags and the arguments of a parsed command. etcd's tools take it as it is written, so under
+// their names this only warns. Returns kOk, or the exit code of a reported error.
+int CheckTypedPaths(Command* command, const Arguments& arguments);
 
 }  // namespace keyway::ctl

@@ -18,6 +18,7 @@
 #include "keyway/abi.h"
 #include "output/quoting.h"
 #include "output/show.h"
+#include "text/ambiguous_value.h"
 
 namespace keyway::ctl {
 namespace {
@@ -62,6 +63,8 @@ int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments
     return Fail(kBadArguments,
                 "--bytes needs a size such as 4096, 500MB or 2GiB, got " + QuoteForTerminal(flags.bytes));
   }
+  if (const auto reason = FindAmbiguousSize(flags.bytes, bytes, kBareRuleBytesMin))
+    return Fail(kBadArguments, "--bytes: " + *reason);
   if (flags.keys < 0) return Fail(kBadArguments, "--keys must not be negative");
   if (flags.keys == 0 && bytes == 0) {
     return Fail(kBadArguments,

@@ -21,6 +21,7 @@
 #include "keyway/detail.h"
 #include "output/quoting.h"
 #include "output/show.h"
+#include "text/ambiguous_value.h"
 
 namespace keyway::ctl {
 namespace {
@@ -140,6 +141,8 @@ int RunLimitSet(const Context& context, const LimitFlags& flags, Command* comman
     return Fail(kBadArguments,
                 "--bytes needs a size such as 4096, 500kB or 2MiB, got " + QuoteForTerminal(flags.bytes));
   }
+  if (const auto reason = FindAmbiguousSize(flags.bytes, bytes, kBareRuleBytesMin))
+    return Fail(kBadArguments, "--bytes: " + *reason);
   const auto* const priority = std::ranges::find(kLimitPriorities, flags.priority);
   if (priority == kLimitPriorities.end()) {
     return Fail(kBadArguments,

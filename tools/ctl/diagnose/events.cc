@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "backup/read/point_in_time.h"
-#include "cli/duration_warning.h"
 #include "cli/flag_values.h"
 #include "client/own_calls.h"
 #include "cluster/rate_limits.h"
@@ -39,7 +38,6 @@ std::string ReadPeriodFlag(const std::string& name, const std::string& text, Com
   if (std::string error = ParsePointInTime(text, now_ms, time_ms); !error.empty()) {
     return "--" + name + error.substr(std::min(error.find(':'), error.size()));
   }
-  if (IsAge(text)) WarnIfAmbiguous(text);
   *time_ms = IsAge(text) ? std::min<int64_t>(*time_ms - now_ms, -1) : std::max<int64_t>(*time_ms, 1);
   return "";
 }

@@ -25,7 +25,7 @@ int RunGrant(const Context& context, const Arguments& arguments) {
   int64_t ttl_s = 0;
   const std::string why = ParseInteger(arguments[0], 10, &ttl_s);
   if (!why.empty() && !ParseWithUnit(arguments[0], NumberUnit::kSeconds, &ttl_s)) {
-    return Fail(kBadArguments, "bad TTL (" + why + ")");
+    return Fail(kBadArguments, "bad TTL (" + ExplainBadDuration(arguments[0], why) + ")");
   }
   Client client(context);
   etcdserverpb::LeaseGrantRequest request;

@@ -5,7 +5,6 @@
 #include <cstdio>
 
 #include "backup/read/point_in_time.h"
-#include "cli/duration_warning.h"
 #include "etcd/times.pb.h"
 #include "keyway/abi.h"
 
@@ -35,7 +34,6 @@ Fault ParsePastTime(const std::string& text, uint64_t* time_us) {
   int64_t time_ms = 0;
   if (const std::string error = ParsePointInTime(text, now_ms, &time_ms); !error.empty())
     return {kBadArguments, error};
-  if (IsAge(text)) WarnIfAmbiguous(text);
   if (time_ms > now_ms + kFutureMsMax) {
     return {kBadArguments, "--time: " + FormatPointInTime(time_ms) + " is in the future. It is now " +
                                FormatPointInTime(now_ms) + ", so check the time zone"};

@@ -8,11 +8,11 @@
 #include <utility>
 #include <vector>
 
-#include "cli/duration_warning.h"
 #include "kernel/config/document.h"
 #include "keyway/option.h"
 #include "keyway/slice.hpp"
 #include "keyway/utf8.hpp"
+#include "text/ambiguous_value.h"
 
 namespace keyway::ctl {
 namespace {
@@ -156,7 +156,8 @@ std::optional<MemberConfigFault> NormalizeMemberConfig(std::string* config) {
                                                        (is_size ? R"(: expected a size, such as "64MiB")"
                                                                 : R"(: expected a duration, such as "30s")")};
       }
-      if (!is_size) WarnIfAmbiguous(value.text);
+      if (const auto reason = is_size ? std::nullopt : FindAmbiguousDuration(value.text))
+        return MemberConfigFault{value.place.line, section.name + "." + value.key + ": " + *reason};
       if (value.kind != RawValue::Kind::kFloat && IsInOldUnits(value.text, is_size)) continue;
       edits.push_back({FindByteOffset(*config, value.place), FindByteOffset(*config, value.end_place),
                        QuoteInOldUnits(number, is_size)});

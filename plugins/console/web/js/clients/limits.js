@@ -4,7 +4,7 @@ import { write } from "../api/http.js";
 import { mayAdminister } from "../api/session.js";
 import { fromBase64, toBase64 } from "../lib/bytes.js";
 import { formatBytes, formatCount, formatDuration } from "../lib/format.js";
-import { formatExactSize, parseSize } from "../lib/size.js";
+import { formatExactSize, parseLimitSize } from "../lib/size.js";
 import { escapeName, parseEscapes } from "../lib/text.js";
 import { confirmAction } from "../ui/confirm.js";
 import { h, renderName } from "../ui/dom.js";
@@ -126,7 +126,7 @@ export function confirmLimit(selector, limits) {
       };
       const allowance = {
         requests_per_second: requests.value || 0,
-        bytes_per_second: bytes.value.trim() ? parseSize(bytes.value) : 0,
+        bytes_per_second: bytes.value.trim() ? parseLimitSize(bytes.value) : 0,
         priority: priority.value,
         exempt: exempt.checked,
       };

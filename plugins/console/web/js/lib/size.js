@@ -39,6 +39,17 @@ export function parseSize(text) {
   return bytes;
 }
 
+/**
+ * Reads the size of a quota or a rate. A small number without a unit was probably meant to have one.
+ * @param {string} text
+ */
+export function parseLimitSize(text) {
+  const bytes = parseSize(text);
+  if (bytes > 0n && bytes < 1000n && !/[a-z]$/i.test(text.trim()))
+    throw new Error(`${bytes} is ambiguous, because it has no unit. Type ${bytes}B for bytes, or a unit such as ${bytes}MiB`);
+  return bytes;
+}
+
 /** @param {bigint} bytes */
 export function formatExactSize(bytes) {
   const [name, unit] = UNITS.find(([, each]) => bytes % each === 0n) ?? ["B", 1n];

@@ -5,7 +5,7 @@ import { mayAdminister } from "../api/session.js";
 import { fromBase64, hasPrefix, toBase64 } from "../lib/bytes.js";
 import { formatBytes, formatCount } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
-import { formatExactSize, parseSize } from "../lib/size.js";
+import { formatExactSize, parseLimitSize } from "../lib/size.js";
 import { escapeName, parseEscapes } from "../lib/text.js";
 import { confirmAction } from "../ui/confirm.js";
 import { h, renderName, updateChildren } from "../ui/dom.js";
@@ -103,7 +103,7 @@ function confirmQuota(quota, quotas) {
         throw new Error("this quota exists already. Choose Change in its row");
       const limits = {
         keys_max: BigInt(keys.value),
-        bytes_max: bytes.value.trim() ? parseSize(bytes.value) : 0n,
+        bytes_max: bytes.value.trim() ? parseLimitSize(bytes.value) : 0n,
       };
       if (!limits.keys_max && !limits.bytes_max) throw new Error("enter a number of keys, a size or both");
       await write("keyway/quotas/set", {
