@@ -456,10 +456,7 @@ bool Gate::PauseWatch(uint64_t watch_id, uint64_t now_ns, uint64_t pause_ns, uin
   return true;
 }
 
-std::string Gate::FormatTopJson(std::string_view depth) {
-  const int digit = depth.empty() ? 0 : depth.front() - '0';
-  const Ranking::Report report = ranking_.BuildReport(
-      static_cast<size_t>(std::clamp(digit, 1, static_cast<int>(Ranking::kDepthMax))), clock_->MonoNs());
+std::string Gate::FormatTopJson(const Ranking::Report& report) {
   std::unique_lock lock(mutex_);
   const size_t waiting_count = queues_.size();
   const std::map<uint64_t, size_t> counts = queues_.CountByQueue();

@@ -67,8 +67,8 @@ class Gate {
   void SetAdministrators(Administrators administrators);
   // [core] Has the contract of Host::AdmitWatch(). A watch that replays no history must have a start_revision of 0.
   Outcome AdmitWatch(uint64_t watch_id, const kw_watch& watch, uint64_t now_ns, bool* is_paused);
-  // [core] Returns the field "top" of the member's report. `depth` is the prefix depth as a digit.
-  std::string FormatTopJson(std::string_view depth);
+  // [core] Returns the field "top" of the member's report.
+  std::string FormatTopJson(const Ranking::Report& report);
   // [core]
   Ranking& ranking() { return ranking_; }
 

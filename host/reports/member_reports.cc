@@ -13,6 +13,7 @@
 #include "host/reports/closed_prefixes_json.h"
 #include "kernel/base/caller.h"
 #include "kernel/state/key_prefix.h"
+#include "keyway/admission.hpp"
 #include "keyway/features.h"
 #include "keyway/member_queries.h"
 #include "limits/rule.h"
@@ -34,6 +35,28 @@ std::string DescribeClosedPrefixes(const KernelView& kernel, const Vitals& vital
       kernel.rules().OfKind(KW_RULE_CLOSED_PREFIX), vitals.closed_prefix_clients(),
       [&kernel](std::string_view prefix) { return SumPrefix(kernel.keys().index(), prefix).keys; },
       kernel.now_ns());
+}
+
+// `query` is the depth of the prefixes as a digit. A key prefix may follow, which selects the clients that use it.
+admission::Ranking::Report RankClients(const KernelView& kernel, admission::Ranking* ranking,
+                                       std::string_view query) {
+  if (query.size() <= 1) {
+    const int depth = std::clamp<int>(query.empty() ? 0 : query.front() - '0', 1, admission::Ranking::kDepthMax);
+    return ranking->BuildReport(static_cast<size_t>(depth), kernel.now_ns());
+  }
+  const std::string_view prefix = query.substr(1);
+  admission::Holders::Clients holders;
+  kernel.VisitWatchers(prefix, [&holders](const kw_caller& caller) {
+    if (caller.kind != KW_CALLER_INTERNAL)
+      ++holders[{std::string(ExtractUserName(caller)), std::string(ExtractHost(caller))}].watches;
+  });
+  const auto holds_key = [&](int64_t lease) {
+    std::vector<std::string> keys;
+    kernel.leases().attached_keys().KeysFrom(lease, prefix, 1, &keys);
+    return !keys.empty() && keys.front().starts_with(prefix);
+  };
+  if (!kernel.is_partial()) ranking->holders().CountLeases(holds_key, &holders);
+  return ranking->BuildPrefixReport(prefix, holders, kernel.now_ns());
 }
 
 }  // namespace
@@ -169,7 +192,9 @@ std::function<std::string()> MemberReports::BeginAnswer(bool is_for_admin, std::
     };
   }
   const bool has_top = is_for_admin && query.starts_with(kTopQuery);
-  const std::string top = has_top ? parts_.gate->FormatTopJson(query.substr(kTopQuery.size())) : "";
+  const std::string top = has_top ? parts_.gate->FormatTopJson(RankClients(
+                                        *parts_.kernel, &parts_.gate->ranking(), query.substr(kTopQuery.size())))
+                                  : "";
   const std::string closed = is_for_admin ? DescribeClosedPrefixes(*parts_.kernel, *parts_.vitals) : "";
   Arena arena;
   ReportWriter writer = parts_.presenter->BeginReport(

@@ -50,6 +50,8 @@ class KernelView {
   // Returns whether so many changes wait for the storage engine that the kernel throttles writes.
   bool IsStoreBacklogged() const;
   const kw_status* MakeStatus(Arena* arena) const;
+  // Calls `visit` with the caller of each open watch that includes keys under `prefix`.
+  void VisitWatchers(std::string_view prefix, absl::FunctionRef<void(const kw_caller&)> visit) const;
 
   // ---- The cluster ----
 
