@@ -107,6 +107,7 @@ absl::StatusOr<MemberSummary> ReadMemberSummary(const std::string& path, const s
     return absl::InvalidArgumentError(message);
   }
   if (config.encryption) {
+    summary.encrypts_data = !config.encryption->decrypts;
     summary.key_file = config.encryption->key_file;
     std::error_code ignored;  // A pipe is left out, because trying to open it could block or consume it.
     if (std::filesystem::is_regular_file(summary.key_file, ignored))

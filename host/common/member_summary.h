@@ -28,6 +28,7 @@ struct MemberSummary {
   uint64_t quota_bytes = 0, request_bytes_max = 0, txn_ops_max = 0;  // From [limits].
   bool has_password_plugin = false;
   std::map<std::string, std::string> backup_options;  // [backup] as it is written, without defaults.
+  bool encrypts_data = false;                         // It has [encryption], and its mode is not "decrypt".
   // From [encryption]. At most one of the first two is set.
   std::string key_file;
   std::vector<std::string> key_command;

@@ -56,9 +56,27 @@ std::string CheckMayReplace(const std::vector<PluginDirectory>& directories, Unu
          "`keywayctl snapshot restore --replace`";
 }
 
+// Returns an error text if clients have seen revisions beyond the bump. keywayctl explains it.
+std::string CheckBumpSuffices(int64_t used_revision) {
+  const uint64_t bumped = ReadNumberVariable(restore_request::kBumpedRevisionVariable);
+  if (bumped == 0 || static_cast<uint64_t>(used_revision) <= bumped) return "";
+  std::printf("used_revision=%s\n", std::to_string(used_revision).c_str());
+  return "the bump is too small";
+}
+
+// Lets keywayctl judge the size of the new store. Returns an error text.
+std::string AwaitConfirmation(uint64_t store_bytes, bool* is_interrupted) {
+  if (ReadNumberVariable(restore_request::kConfirmVariable) == 0) return "";
+  std::printf("store_bytes=%s\nstaged=\n", std::to_string(store_bytes).c_str());
+  std::fflush(stdout);
+  std::string item;
+  *is_interrupted = !ReadItem(&item);
+  return !*is_interrupted && item.starts_with(restore_request::kInstallItem) ? "" : "the restore was canceled";
+}
+
 // Writes and closes the new store and log. Returns an error text.
 std::string WriteNewFiles(const Restoration& restoration, const std::vector<PluginDirectory>& directories,
-                          Membership* members, bool* is_interrupted) {
+                          core::RestoredStore* restored, bool* is_interrupted) {
   static char input_buffer[256 << 10];  // With the default size, there would be a system call for every 4 KiB.
   std::setvbuf(stdin, input_buffer, _IOFBF, sizeof input_buffer);
   StagedPlugins staged(*restoration.config, directories, restoration.loader, restoration.services);
@@ -69,7 +87,7 @@ std::string WriteNewFiles(const Restoration& restoration, const std::vector<Plug
     return !*is_interrupted && !item->starts_with(restore_request::kCancelItem);
   };
   const core::CoreDeps deps = CoreDepsOf(staged.plugins(), *restoration.services);
-  if (core::Restore(restoration.core, deps, read_next, members, &error)) return "";
+  if (core::Restore(restoration.core, deps, read_next, restored, &error)) return "";
   return error.empty() ? "the store or the log failed without a reason" : error;
 }
 
@@ -96,6 +114,7 @@ int RestoreBackup(const Restoration& restoration) {
   Contents contents = Contents::kStore;
   std::string error = unused.InspectBeforeRestore(&contents);
   if (error.empty()) error = CheckMayReplace(directories, contents);
+  if (error.empty()) error = CheckBumpSuffices(restoration.used_revision);
   if (error.empty()) error = std::string(swap.LockOldFiles().message());
   if (!error.empty()) return RefuseRecovery(error);
 
@@ -106,11 +125,12 @@ int RestoreBackup(const Restoration& restoration) {
                          .keeps_old_files = contents != Contents::kUnused,
                          .takes_all_files = has_data,
                          .sets_token_aside = has_data && !KeepsSavedToken(config.file)};
-  Membership members;
+  core::RestoredStore restored;
   bool is_interrupted = false;
   error = unused.MarkRestore();
   if (error.empty()) error = std::string(swap.Begin(need).message());
-  if (error.empty()) error = WriteNewFiles(restoration, directories, &members, &is_interrupted);
+  if (error.empty()) error = WriteNewFiles(restoration, directories, &restored, &is_interrupted);
+  if (error.empty()) error = AwaitConfirmation(restored.bytes, &is_interrupted);
   if (error.empty()) error = unused.MarkRestoredFiles();
   // If member/ was deleted before the restore, keyway-etcd must not set the restored data aside.
   if (error.empty()) ::unlink((config.data_dir + kExpectedStampsFile).c_str());
@@ -123,7 +143,7 @@ int RestoreBackup(const Restoration& restoration) {
   }
   if (error.empty()) restoration.on_installed();
   if (error.empty()) error = unused.EndRestore();
-  return error.empty() ? ReportRestored(restoration.core, members, swap) : RefuseRecovery(error);
+  return error.empty() ? ReportRestored(restoration.core, restored.members, swap) : RefuseRecovery(error);
 }
 
 }  // namespace keyway

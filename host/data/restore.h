@@ -5,7 +5,8 @@
 //
 // stdin has the items of host/offline/state_import.h, each behind its length: u32 little-endian. The rest of the request is
 // in host/common/restore_request.h. stdout has the lines `cluster=ID`, `voter=NAME=URLS` for each voter, `kept=PATH` for each
-// directory with the earlier data, and `done=`, or the line `error=` with the reason.
+// directory with the earlier data, and `done=`, or the line `error=` with the reason. The line `used_revision=N` precedes the
+// refusal of a bump. If the request asks for a confirmation, `store_bytes=N` and `staged=` come first, and one more item is read.
 #pragma once
 
 #include <functional>
@@ -22,6 +23,7 @@ struct Restoration {
   std::vector<Options> options;  // `options[i]` belongs to `config->plugins[i]`.
   PluginLoader* loader;
   NodeServices* services;
+  int64_t used_revision = 0;           // The highest revision that the member is known to have applied before.
   std::function<void()> on_installed;  // It is called once the new data is in place.
 };
 

@@ -15,6 +15,7 @@
 #include "host/data/staged_plugins.h"
 #include "host/data/unused_data.h"
 #include "host/start/core_options.h"
+#include "host/times/time_file.h"
 
 namespace keyway {
 
@@ -32,7 +33,10 @@ int WorkOffline(const OfflineWork& work) {
     core.policy.start.restore_incarnations = ReadRestoreIncarnations(config);
     if (config.policy.start.initial_auth) core.policy.start.root_secret.emplace();
     const DataDirectory directory(config, plugins->PluginOptions());
+    // These notes can be read even if the earlier store is damaged, or its master key is lost.
+    const std::vector<times::Note> notes = times::ReadTimeFile(config.data_dir).notes;
     return RestoreBackup({&config, std::move(core), plugins->PluginOptions(), work.loader, work.services,
+                          notes.empty() ? 0 : notes.back().revision,
                           [&] { WriteEtcdGuard(directory, work.services->logger); }});
   }
   const UnusedData unused(config, plugins->PluginOptions());

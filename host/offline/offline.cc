@@ -55,7 +55,7 @@ bool ReadStore(const CoreConfig& config, const CoreDeps& deps,
 }
 
 bool Restore(const CoreConfig& config, const CoreDeps& deps,
-             const std::function<bool(std::string* item)>& next, Membership* members, std::string* error) {
+             const std::function<bool(std::string* item)>& next, RestoredStore* out, std::string* error) {
   Inbox inbox;
   InPlaceExecutor executor(&inbox);
   Self self(config, deps.logger, deps.metrics);
@@ -63,7 +63,7 @@ bool Restore(const CoreConfig& config, const CoreDeps& deps,
                 [](const std::string&) {});
   StateImport import(&self, &engine, {deps.log_plugin, deps.log});
   if (!import.Begin(error) || !LoadItems(next, &import, engine.store(), error)) return false;
-  *members = import.members();
+  *out = {import.members(), import.store_bytes()};
   return true;
 }
 

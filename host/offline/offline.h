@@ -76,9 +76,14 @@ bool HasMemberId(const CoreDeps& deps);
 // Passes the contents of a recovered store to `visit`, in the chunks of a client's snapshot.
 bool ReadStore(const CoreConfig& config, const CoreDeps& deps,
                const std::function<void(const kw_reply& chunk)>& visit, std::string* error);
-// Fills an empty store from a backup. `next` supplies the items of state_import.h, on another thread. `members`
-// receives the new cluster.
+
+struct RestoredStore {
+  Membership members;  // The new cluster.
+  uint64_t bytes = 0;  // The size as limits.quota_bytes counts it, or 0 if the engine does not tell.
+};
+
+// Fills an empty store from a backup. `next` supplies the items of state_import.h, on another thread.
 bool Restore(const CoreConfig& config, const CoreDeps& deps,
-             const std::function<bool(std::string* item)>& next, Membership* members, std::string* error);
+             const std::function<bool(std::string* item)>& next, RestoredStore* out, std::string* error);
 
 }  // namespace keyway::core

@@ -349,7 +349,9 @@ bool StateImport::Finish(std::string* error) {
   for (const auto& [id, member] : members_.members()) Put(kTableMembers, id, EncodeMember(member));
   applied_.members = State::DigestOfMembers(members_);
   applied_.digest = digest_.value() + applied_.members;
-  if (!Write(error) || !index_->WriteCheckpoint(applied_, error) || !WriteLog(error)) return false;
+  if (!Write(error)) return false;
+  if (kw_kv_stats stats; engine_->Stats(&stats)) store_bytes_ = stats.live_bytes;
+  if (!index_->WriteCheckpoint(applied_, error) || !WriteLog(error)) return false;
   batch_.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(self_->identity)));
   batch_.Put(kTableMeta, kMetaBootstrappedWith, SharedBytes::Copy(EncodeFormat(self_->supported_version)));
   PutApplied(applied_, &batch_);

@@ -65,6 +65,8 @@ class StateImport {
   StoreBatch TakeBatch() { return std::exchange(batch_, {}); }
   bool is_done() const { return is_done_; }
   const Membership& members() const { return members_; }
+  // After the last item: the size without the index checkpoint, which the quota does not count.
+  uint64_t store_bytes() const { return store_bytes_; }
 
  private:
   bool TakeHead(Reader* reader);
@@ -105,6 +107,7 @@ class StateImport {
   std::optional<EtcdReplay> replay_;  // It exists only for an adopted etcd.
   std::optional<ImportedIndex> index_;  // It exists from the head on.
   std::string size_error_;            // Why an item that is well-formed was refused.
+  uint64_t store_bytes_ = 0;
   bool has_requests_ = false;
   bool is_done_ = false;
 };

@@ -75,7 +75,8 @@ def prepare_restore_command(store: OperatedStore, node: Node) -> list[object]:
     node.write_certificates()
     if not store.is_etcd:
         node.config_path.write_text(node.config())
-        return [paths.KEYWAYCTL, "snapshot", "restore", store.backup, f"--config={node.config_path}"]
+        flags = (f"--config={node.config_path}", "--keep-revisions")
+        return [paths.KEYWAYCTL, "snapshot", "restore", store.backup, *flags]
     return [
         *(peers.etcdutl(), "snapshot", "restore", store.backup, f"--data-dir={node.data_dir}"),
         *(f"--name={node.name}", f"--initial-cluster={node.name}={node.peer_url}"),

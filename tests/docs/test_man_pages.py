@@ -79,7 +79,7 @@ keywayctl snapshot list .
 keywayctl snapshot verify .
 openssl rand -base64 32 > master.key
 keywayctl snapshot save encrypted.db --encryption-key-file master.key
-keywayctl snapshot decrypt encrypted.db plain.db --encryption-key-file master.key
+keywayctl snapshot decrypt encrypted.db plain.db --encryption-key-file master.key --allow-clear-text
 keywayctl snapshot restore full.db --data-dir restored
 keywayctl export for-etcd.db
 keywayctl import for-etcd.db --data-dir imported

@@ -16,7 +16,7 @@ def follow(old, make_cluster, tmp_path):
     """A new cluster that was restored from what `old` has now. Returns its node, and a function that starts `migrate`."""
     ctl("snapshot", "save", tmp_path / "etcd.db", node=old)
     cluster = make_cluster(1, start=False, tls="0")
-    restore(cluster.one, tmp_path / "etcd.db")
+    restore(cluster.one, tmp_path / "etcd.db", "--keep-revisions")
     new = cluster.start().one
 
     def start():

@@ -37,7 +37,7 @@ def check_backup(deployment, chains):
     spare, refusal = deployment.spare, "it has no base"
     for files in chains:
         spare.lose_disk()
-        result = restore(spare, files)
+        result = restore(spare, files, "--keep-revisions")
         if result.returncode == 0:
             break
         refusal = result.stderr

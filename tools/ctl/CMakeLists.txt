@@ -38,7 +38,7 @@ add_library(keyway_ctl STATIC
   web/console.cc web/console_calls.cc web/console_connection.cc web/console_server.cc offline/backup_destination.cc
   ${CMAKE_SOURCE_DIR}/sdk/validator/plugin_options.cc
   prefix/closed_prefixes.cc prefix/prefix_commands.cc prefix/prefix_keys.cc prefix/refused_clients.cc
-  prefix/rule_propagation.cc)
+  prefix/rule_propagation.cc offline/restore_quota.cc offline/restore_revisions.cc)
 file(READ setup/install.sh install_script)
 file(READ setup/shared.toml shared_settings)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS setup/install.sh setup/shared.toml)
@@ -83,4 +83,4 @@ foreach(package libcli11-dev libtomlplusplus-dev nlohmann-json3-dev)
 endforeach()
 
 keyway_test(NAME ctl_test SOURCES ctl_test.cc cli/flag_values_test.cc client/retry_test.cc
-  migrate/migrate_test.cc offline/store_size_test.cc output/progress_test.cc LIBS keyway_ctl)
+  migrate/migrate_test.cc offline/restore_revisions_test.cc offline/store_size_test.cc output/progress_test.cc LIBS keyway_ctl)

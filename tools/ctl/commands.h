@@ -40,8 +40,12 @@ void AddPluginDevCommand(Command* plugin);                           // plugin d
 void AddDistCommands(Command* root);                                 // dist build, dist verify
 void AddStoreCommands(Command* root, const Context* context);        // store ...
 void AddSnapshotCommands(Command* root, const Context* context);     // snapshot save, status, list
-// Adds `export`. `save` exports a running member, and `encrypts` receives --encrypt.
-Command* AddExportCommand(Command* root, const Command::Run& save, bool* encrypts);
+// The flags that `snapshot save` and both forms of `export` have for their output.
+struct OutputFlags {
+  bool encrypts_export = false, allows_clear_text = false, replaces = false;
+};
+// Adds `export`. `save` exports a running member. The command itself adds only --encrypt of `output`.
+Command* AddExportCommand(Command* root, const Command::Run& save, OutputFlags* output);
 // snapshot restore, import. `s3_endpoint` is a flag of `snapshot`.
 void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_endpoint,
                         const Context* context);

@@ -375,6 +375,32 @@ void BackupFile::Visit(std::string_view bucket,
   if (decryptor_) decryptor_->DropCache();  // A restore keeps all files of a chain open.
 }
 
+int64_t BackupFile::ReadEndRevision() const {
+  int64_t end = std::max<int64_t>(base_end_, 1);
+  const auto raise = [&end](std::string_view revision, std::string_view) {
+    end = std::max(end, static_cast<int64_t>(BigEndian(revision)));
+    return true;
+  };
+  Visit("meta", [&raise](std::string_view key, std::string_view value) {
+    if (key == "scheduledCompactRev" || key == "finishedCompactRev") raise(value, "");
+  });
+  std::string error;
+  const bool is_read = database_.ScanLeaf("key", &error, [](size_t children) { return children - 1; }, raise);
+  if (!is_read && read_error_.empty()) read_error_ = path_ + ": " + error;
+  return end;
+}
+
+bool BackupFile::HasAnyValue() const {
+  bool has_value = false;
+  std::string error;
+  const bool is_read = database_.Scan("key", &error, [&has_value](std::string_view key, std::string_view value) {
+    has_value = key.size() == kRevisionBytes && !value.empty();
+    return !has_value;
+  });
+  if (!is_read && read_error_.empty()) read_error_ = path_ + ": " + error;
+  return has_value;
+}
+
 void BackupFile::VisitRecords(int64_t after, int64_t up_to,
                               const std::function<void(const BackupRecord&)>& visit) const {
   Visit("key", [&](std::string_view key, std::string_view value) {

@@ -105,6 +105,11 @@ class BackupFile {
   // Returns the fingerprint of a full backup, as a store would have it that was compacted at least up to that revision.
   StoreFingerprint ComputeFingerprint(int64_t compact_revision) const;
 
+  // Returns summary().end() from the last page of the records. This and the next method also work after OpenUnverified().
+  int64_t ReadEndRevision() const;
+  // Returns whether any record is a put. It stops at the first one.
+  bool HasAnyValue() const;
+
   // Of a bucket; nothing if it is not there. Check read_error() afterwards.
   void Visit(std::string_view bucket,
              const std::function<void(std::string_view, std::string_view)>& visit) const;

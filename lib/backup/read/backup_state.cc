@@ -51,6 +51,7 @@ absl::Status BackupState::Open(BackupFolder* folder, BackupChain* chain, const C
   if (result.ok() && !IsDone() && !chain->segments.segments.empty()) {
     if (absl::Status status = folder->PrepareReading(); !status.ok()) return status;
     result = continuous::WalkChain(folder->source, chain->segments, this);
+    is_encrypted_ = is_encrypted_ || !result.master_key_id.empty();
   }
   if (broken_revision_ != 0) {
     result.error = "a segment after " + first_path() +
@@ -150,6 +151,7 @@ continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed,
     if (std::string damage = file->FinishChecksum(); !damage.empty()) result.error = std::move(damage);
     return result;
   }
+  is_encrypted_ = is_encrypted_ || !file->master_key_id().empty();
   files_.push_back(std::move(file));
   if (listed->member != 0 && !ListMemberIds().contains(listed->member))
     return {.error = last_file().path() + " is a foreign file: it lacks the member that its name states"};

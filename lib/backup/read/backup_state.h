@@ -39,6 +39,8 @@ class BackupState final : private continuous::StepVisitor {
   [[nodiscard]] int64_t revision() const { return point_.revision; }
   [[nodiscard]] int64_t compact_revision() const { return compact_revision_; }
   [[nodiscard]] uint64_t cluster_version() const { return cluster_version_; }
+  // Returns whether the state comes from any encrypted file.
+  [[nodiscard]] bool is_encrypted() const { return is_encrypted_; }
   // What the user must know about the precision of the state, or an empty string.
   [[nodiscard]] const std::string& note() const { return note_; }
   // See BackupOptions::may_omit_keys. Asking for omitted keys aborts the program.
@@ -80,6 +82,7 @@ class BackupState final : private continuous::StepVisitor {
   ChainCut cut_;
   std::vector<std::unique_ptr<BackupFile>> files_;
   bool found_fault_ = false;
+  bool is_encrypted_ = false;
 
   size_t replayed_count_ = 0;  // The number of segments that are replayed whole.
   uint64_t replayed_bytes_ = 0, segment_bytes_ = 0;

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "backup/read/backup_catalog.h"
-#include "keyway/etcd_file.hpp"
+#include "backup/read/backup_outline.h"
 
 namespace keyway {
 namespace {
@@ -157,11 +157,7 @@ void SplitHistories(BackupFolder* folder) {
 }
 
 void ReadRecordAndMembers(const BackupFile& file, BackupHistory* history) {
-  HistoryRecord record;
-  file.Visit(EtcdFile::kRulesBucket, [&record](std::string_view key, std::string_view value) {
-    const std::string kind = {0, 0, 0, KW_RULE_HISTORY};
-    if (key == kind + std::string(kHistoryRuleName)) record = DecodeHistory(value);
-  });
+  HistoryRecord record = ReadBackupHistory(file);
   std::set<std::string> members = ReadBackupMembers(file);
   if (!file.read_error().empty()) return;
   history->record = std::move(record);

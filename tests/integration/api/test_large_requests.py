@@ -117,7 +117,7 @@ def test_large_values_survive_backups_and_a_rewind(make_cluster, tmp_path, label
 
     for name, sources in {"files": [full, increment], "continuous": [continuous]}.items():
         copy = make_cluster(1, start=False, name=f"{label}-{name}", tls="0", encryption="0").one
-        restore(copy, *sources)
+        restore(copy, *sources, "--keep-revisions")
         copy.start()
         assert read_value(copy, b"k") == second
         assert copy.client.KV.Range(rpc.RangeRequest(key=b"k", revision=revision)).kvs[0].value == first

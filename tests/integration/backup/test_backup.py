@@ -35,7 +35,7 @@ def test_an_etcd_moves_to_three_members_and_back(make_cluster, need, label, tmp_
     cluster = make_cluster(3, start=False, storage="mixed", tls="0")
     for node in cluster:
         node.state = "existing"
-        restore(node, tmp_path / "etcd.db")
+        restore(node, tmp_path / "etcd.db", "--keep-revisions")
     cluster.start()
 
     for node in cluster:
@@ -147,7 +147,7 @@ def test_increments_are_joined_up_to_any_revision(make_cluster, tmp_path, label)
 
     for number, (revision, pairs) in enumerate(states):
         cluster = make_cluster(1, start=False, name=f"{label}-{number}", tls="0")
-        restore(cluster.one, *files, "--revision", revision)
+        restore(cluster.one, *files, "--revision", revision, "--keep-revisions")
         node = cluster.start().one
         assert everything(node.client) == (revision, pairs)
         assert hash_at(node, revision) == hash_at(source.one, revision)
@@ -175,7 +175,7 @@ def test_keys_of_a_lease_that_has_ended_since_do_not_stay_for_good(make_cluster,
     ctl("snapshot", "save", tmp_path / "saved.db", node=source)
 
     cluster = make_cluster(1, start=False, name=f"{label}-restored", tls="0")
-    restore(cluster.one, tmp_path / "saved.db", "--revision", revision)
+    restore(cluster.one, tmp_path / "saved.db", "--revision", revision, "--keep-revisions")
 
     restored = cluster.start().one.client
     assert everything(restored) == (revision, pairs)
@@ -296,10 +296,10 @@ def test_saving_takes_another_member_and_shows_how_far_it_is(make_cluster, need,
     wait_until("both have it", lambda: dead.client.get(b"k").kvs)
     dead.kill()
     file = tmp_path / "saved.db"
-    ctl(f"--endpoints={dead.endpoint},{node.endpoint}", "snapshot", "save", file)
+    ctl(f"--endpoints={dead.endpoint},{node.endpoint}", "snapshot", "save", file, "--allow-stale")
 
     master, terminal = pty.openpty()
-    command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "snapshot", "save", "-"]
+    command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "snapshot", "save", "-", "--allow-stale"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=terminal) as piped:
         os.close(terminal)
         shown = b""
@@ -331,10 +331,10 @@ def test_two_that_save_to_one_file_do_not_damage_it(make_cluster, tmp_path):
     ctl("snapshot", "save", file, node=node)
     saved = file.read_bytes()
     first.send_signal(signal.SIGCONT)
-    assert first.wait(timeout=60) == 0
+    assert first.wait(timeout=60) == 1  # Its backup is the older one.
 
     assert file.stat().st_mode & 0o777 == 0o600
-    assert file.read_bytes() != saved
+    assert file.read_bytes() == saved
     ctl("snapshot", "status", file)
     assert set(tmp_path.iterdir()) == {file, old_part}
     assert old_part.read_bytes() == b""
@@ -449,7 +449,7 @@ def test_a_cluster_follows_a_living_etcd_until_the_switch(make_cluster, need, la
     put_all(old.client)
     ctl("snapshot", "save", tmp_path / "etcd.db", node=old)
     cluster = make_cluster(1, start=False, tls="0")
-    restore(cluster.one, tmp_path / "etcd.db")
+    restore(cluster.one, tmp_path / "etcd.db", "--keep-revisions")
     new = cluster.start().one
     command = ("migrate", f"--from={old.endpoint}")
 
@@ -610,7 +610,7 @@ def silent_member():
 @pytest.mark.slow
 def test_saving_does_not_wait_for_ever_for_a_member_that_sends_nothing(make_cluster, silent_member, tmp_path):
     node = make_cluster(1, tls="0").one
-    save = ("snapshot", "save", tmp_path / "saved.db")
+    save = ("snapshot", "save", tmp_path / "saved.db", "--allow-stale", "--allow-clear-text")
 
     assert "no answer within 2" in ctl(f"--endpoints={silent_member}", *save, "--command-timeout=2s", code=1)
     assert not list(tmp_path.iterdir())

@@ -141,7 +141,7 @@ def test_a_destination_of_release_0_5_continues_without_a_gap(make_cluster: Any,
 
         assert {file.suffix for file in set(folder.iterdir()) - files} == {".seg"}
         assert not re.search("backup_(gap|is_full|forked|has_rivals)", node.log())
-        restore(copy.one, folder)
+        restore(copy.one, folder, "--keep-revisions")
         assert everything(copy.start().one.client) == everything(node.client)
 
 
@@ -152,7 +152,7 @@ def test_the_branches_of_a_stored_destination_stay_apart(make_cluster: Any, fold
     copy = make_cluster(1, start=False, **PLAIN)
 
     refusal = ctl("snapshot", "restore", folder, "--dry-run", code=3)
-    restore(copy.one, folder, f"--history={production}")
+    restore(copy.one, folder, f"--history={production}", "--keep-revisions")
 
     assert re.findall(r"history (\w{16})", refusal) == [abandoned, production]
     assert preview_revision(folder, f"--history={abandoned}") == 6

@@ -35,7 +35,7 @@ def restart_from(node, *files):
     node.kill()
     node.close_client()
     shutil.rmtree(node.data_dir, ignore_errors=True)
-    restore(node, *files)
+    restore(node, *files, *([] if "--mark-compacted" in files else ["--keep-revisions"]))
     node.start()
 
 

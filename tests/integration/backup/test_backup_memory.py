@@ -62,7 +62,7 @@ def test_commands_read_a_backup_that_exceeds_their_memory(make_cluster: Any, tmp
         ["hashkv", full],
         ["snapshot", "verify", folder],
         ["snapshot", "restore", folder, "--dry-run"],
-        ["snapshot", "decrypt", full, tmp_path / "plain.db"],
+        ["snapshot", "decrypt", full, tmp_path / "plain.db", "--allow-clear-text"],
         ["snapshot", "save", tmp_path / "next.inc", "--base", full],
         ["rewind", "small", "--from", full, "--revision", revision, "--yes"],
     ):

@@ -82,6 +82,7 @@ def test_saving_begins_anew_where_nobody_can_go_on(node, make_cluster, need, lab
     etcd = make_cluster(1, of="etcd", name=f"{label}-etcd", tls="0").one
     for number in range(20):
         etcd.client.put(b"k/%d" % number, os.urandom(MB))
+    file.unlink()
     proxy = CuttingClientProxy(etcd, cut_after=10 * MB, cuts=1)
     save(proxy.endpoint, file)
     proxy.close()

@@ -74,7 +74,7 @@ def test_the_newest_stay_and_one_becomes_a_new_cluster(make_cluster, tmp_path, l
     labels = {path.name for path in to.glob("*.label")}
     assert len(labels) == 2 and set(names_in(to)) == {*kept, *labels, "mine.db", foreign}  # No .part is left either.
     copy = make_cluster(1, start=False, name=f"{label}-copy", tls="0").one
-    restore(copy, *[to / name for name in chain(kept)])
+    restore(copy, *[to / name for name in chain(kept)], "--keep-revisions")
     copy.start()
     assert everything(copy.client)[0] == int(NAME.fullmatch(kept[-1])[1])
 
@@ -228,7 +228,7 @@ def test_a_bucket_keeps_the_newest_and_one_becomes_a_new_cluster(make_cluster, s
 
     kept = sort_backups(names_in_bucket(store))
     copy = make_cluster(1, start=False, name=f"{label}-copy", tls="0").one
-    restore(copy, *[f"s3://{BUCKET}/some/folder/{name}" for name in chain(kept)], env=store.environment)
+    restore(copy, *[f"s3://{BUCKET}/some/folder/{name}" for name in chain(kept)], "--keep-revisions", env=store.environment)
     assert not list(copy.directory.rglob("keyway-backup-*"))
     copy.start()
     assert everything(copy.client)[0] == int(NAME.fullmatch(kept[-1])[1])

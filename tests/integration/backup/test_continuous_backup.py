@@ -39,7 +39,7 @@ def restore_copy(make_cluster, label):
         if key:
             shutil.copy(key, cluster.master_key_file)
         copies.append(cluster.one)
-        restore(cluster.one, source, *arguments, **options)
+        restore(cluster.one, source, *arguments, "--keep-revisions", **options)
         cluster.one.start()
         return cluster.one
 

@@ -36,7 +36,7 @@ def restore_and_read(node, *arguments, **options):
     node.close()
     node.cluster.options["observers"] = []
     node.data_dir = node.data_dir.with_name(node.data_dir.name + "-restored")
-    ctl("snapshot", "restore", *arguments, "--config", node.command()[-1], **options)
+    ctl("snapshot", "restore", *arguments, "--keep-revisions", "--config", node.command()[-1], **options)
     assert find_secrets(read_files(node.data_dir)) == set()
     node.start()
     return read_all(node.client)
@@ -123,8 +123,8 @@ def test_saving_encrypts_on_request_and_an_export_is_plain_by_default(node, tmp_
         tmp_path / name for name in ("full.db", "1.inc", "plain.db", "export.db")
     )
     ctl("snapshot", "save", full, key, node=node)
-    ctl("export", exported, key, node=node)
-    ctl("snapshot", "decrypt", full, plain, key)
+    ctl("export", exported, key, "--allow-clear-text", node=node)
+    ctl("snapshot", "decrypt", full, plain, key, "--allow-clear-text")
     assert find_secrets({"": plain.read_bytes()}) == find_secrets({"": exported.read_bytes()}) == set(SECRETS)
     assert hashlib.sha256(plain.read_bytes()[:-32]).digest() == plain.read_bytes()[-32:]
     assert ctl("hashkv", plain) == ctl("hashkv", full, key) == ctl("hashkv", exported)

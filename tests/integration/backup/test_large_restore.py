@@ -48,7 +48,7 @@ def test_a_damaged_value_restores_nothing_and_the_next_attempt_works(make_cluste
     assert sum(file.stat().st_size for file in node.data_dir.rglob("*") if file.is_file()) < 10_000
     assert "checksum does not match" in restore(node, damaged, "--dry-run", code=3)
 
-    restore(node, backup)
+    restore(node, backup, "--keep-revisions")
     assert "checksum does not match" in restore(node, damaged, code=3)
     node.start()
     assert hash_at(node, 41) == hash_at(source, 41)
@@ -91,7 +91,7 @@ def test_an_interrupted_download_shows_how_far_it_is(backup, tmp_path):
         store.objects["large.db"] = backup.read_bytes()
         url = f"s3://{BUCKET}/large.db"
         shown = show_on_terminal(
-            "snapshot", "restore", url, "--data-dir", tmp_path / "data", env=store.environment
+            "snapshot", "restore", url, "--keep-revisions", "--data-dir", tmp_path / "data", env=store.environment
         )
 
     assert has_percentage(shown, "downloading") and "] 50%" in shown

@@ -44,7 +44,7 @@ def test_etcdutl_restores_tls_members_and_names_the_cluster(backup, tmp_path):
     (tmp_path / "etcdutl").symlink_to(paths.KEYWAYCTL)
     members = ["a=https://127.0.0.1:1", "b=https://127.0.0.1:2"]
     flags = ["snapshot", "restore", backup, f"--initial-cluster={','.join(members)}"]
-    result = json.loads(ctl(*flags, "--name=a", "-w", "json", cwd=tmp_path))
+    result = json.loads(ctl(*flags, "--name=a", "--keep-revisions", "-w", "json", cwd=tmp_path))
     assert result["voters"] == members
 
     command = [tmp_path / "etcdutl", *flags, "--name=b"]

@@ -22,6 +22,8 @@ from harness.ctl import ctl, run_ctl
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
+TWO_MEMBERS = ["--name=a", "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"]
+
 LEASE = 77
 
 
@@ -114,7 +116,7 @@ def folder(recording, tmp_path):
 
 def start_restored(make_cluster, name, *arguments, **options):
     cluster = make_cluster(1, start=False, name=name, tls="0", **options)
-    restore(cluster.one, *arguments)
+    restore(cluster.one, *arguments, "--keep-revisions")
     return cluster.start().one
 
 
@@ -259,7 +261,7 @@ def test_restore_from_refuses_to_choose_between_two_clusters(
     assert node.launch().wait_exit(60) != 0
     assert f"history {own}" in node.log() and f"history {other}" in node.log()
 
-    node.cluster_options = [source, f'restore_flags = ["--history={own}"]']
+    node.cluster_options = [source, f'restore_flags = ["--history={own}", "--keep-revisions"]']
     node.start()
     assert everything(node.client) == recording.marks["end"].state
 
@@ -286,7 +288,7 @@ def test_chains_of_different_members_give_one_cluster_id(make_cluster, tmp_path)
         (tmp_path / chain).mkdir()
         for file in folder.glob(f"*-{chain}-*"):
             shutil.copy(file, tmp_path / chain)
-        flags = ["--data-dir", tmp_path / f"{chain}.data", "-w", "json"]
+        flags = [*TWO_MEMBERS, "--data-dir", tmp_path / f"{chain}.data", "-w", "json"]
         ids.add(json.loads(ctl("snapshot", "restore", tmp_path / chain, *flags))["clusterId"])
 
     assert len(list(tmp_path.glob("*.data"))) == 3 and len(ids) == 1
@@ -295,7 +297,7 @@ def test_chains_of_different_members_give_one_cluster_id(make_cluster, tmp_path)
 def test_members_get_one_cluster_id_only_for_the_same_time(recording, tmp_path):
     def restore_id(directory, name):
         flags = ["--time", recording.marks[name].time, "--data-dir", tmp_path / directory, "-w", "json"]
-        return json.loads(ctl("snapshot", "restore", recording.folder, *flags))["clusterId"]
+        return json.loads(ctl("snapshot", "restore", recording.folder, *TWO_MEMBERS, *flags))["clusterId"]
 
     assert restore_id("a", "before") == restore_id("b", "before") != restore_id("c", "just before")
 
@@ -310,7 +312,7 @@ def test_restore_from_takes_a_folder_and_a_time_but_no_dry_run(recording, make_c
     assert node.launch().wait_exit(60) != 0
     assert "restore_flags has --dry-run" in node.log()
 
-    node.cluster_options = [source, f'restore_flags = ["--time={mark.time}"]']
+    node.cluster_options = [source, f'restore_flags = ["--time={mark.time}", "--keep-revisions"]']
     node.start()
     assert everything(node.client) == mark.state
 
@@ -328,7 +330,7 @@ def test_an_encrypted_backup_in_a_bucket_needs_its_key(make_cluster, label):
 
         restored = make_cluster(1, start=False, name=f"{label}-new", tls="0")
         restored.one.encryption = cluster.one.encryption
-        restore(restored.one, store.url, env=store.environment)
+        restore(restored.one, store.url, "--keep-revisions", env=store.environment)
     assert everything(restored.start().one.client) == marks["end"].state
 
 

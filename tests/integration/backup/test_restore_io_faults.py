@@ -83,7 +83,7 @@ def test_a_restore_survives_the_failure_of_any_call(make_cluster, label, target,
     expected = everything(source.client)
     source.stop()
 
-    check_reruns(target, ("snapshot", "restore", folder), expected, is_lasting=False)
+    check_reruns(target, ("snapshot", "restore", "--keep-revisions", folder), expected, is_lasting=False)
 
 
 @pytest.fixture

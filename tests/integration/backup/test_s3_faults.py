@@ -74,7 +74,7 @@ def test_a_failed_download_restores_nothing(store, make_cluster, tmp_path):
     ctl("snapshot", "save", URL, node=make_cluster(1, tls="0").one, env=store.environment())
     place = tmp_path / "restored"
 
-    for done in fail_each_request(store, "snapshot", "restore", URL, "--data-dir", place):
+    for done in fail_each_request(store, "snapshot", "restore", URL, "--keep-revisions", "--data-dir", place):
         assert done.returncode != 0 and not place.exists()
 
 

@@ -155,7 +155,7 @@ def test_uploads_can_carry_the_encryption_header_that_a_policy_demands(store, no
     assert variable in ctl(*save, node=node, env=store.environment(), code=1)
     assert "expected AES256" in ctl(*save, node=node, env=store.environment(**{variable: "kms"}), code=1)
     for source in (node, large_node):
-        ctl(*save, node=source, env=store.environment(**{variable: "aws:kms"}))
+        ctl(*save, "--replace", node=source, env=store.environment(**{variable: "aws:kms"}))
     assert {"PUT", "start", "part"} <= set(map(step_of, store.requests))
 
 
@@ -263,5 +263,9 @@ def test_save_replaces_a_backup_but_no_other_object(store, node, denied):
 
     assert "exists and is not a backup" in said
     assert store.objects["backups/notes.txt"] == b"my notes"
-    for _ in range(2):
-        ctl("snapshot", "save", "s3://backups/notes", node=node, env=store.environment())
+    save = ("snapshot", "save", "s3://backups/notes")
+    ctl(*save, node=node, env=store.environment())
+    if denied == "GET":
+        assert "cannot be compared" in ctl(*save, node=node, env=store.environment(), code=1)
+        save += ("--replace",)
+    ctl(*save, node=node, env=store.environment())

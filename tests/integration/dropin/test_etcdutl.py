@@ -32,7 +32,7 @@ def test_a_backup_is_told_of_as_etcdutl_does(make_cluster, need, tmp_path):
         if not has_keys:  # But a compaction: etcd counts in another way then.
             client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
             client.KV.Compact(rpc.CompactionRequest(revision=client.revision(), physical=True))
-        ctl(f"--endpoints={client.endpoint}", "snapshot", "save", file)
+        ctl(f"--endpoints={client.endpoint}", "snapshot", "save", file, "--replace")
         revision = client.revision()
         for form in ("simple", "table", "json", "fields", "protobuf"):
             compare("snapshot", "status", tmp_path / "copy", "-w", form, "--timeout=1s")

@@ -120,7 +120,7 @@ def test_an_etcd_moves_in_loses_two_members_and_moves_out(kind, make_cluster, ne
     last.start()
     record.check(last)
     spare = make_cluster(1, start=False, name=f"{label}-spare", tls="0").one
-    restore(spare, *files)
+    restore(spare, *files, "--keep-revisions")
     spare.start()
     record.check(spare, up_to=saved)
     spare.kill()

@@ -57,7 +57,7 @@ def test_a_stack_of_two_wrappers_and_encryption_works_in_the_node_and_offline(
         ("storage.wrapper.wrapper", "pass"),
     ]
     assert node.stop() == 0
-    ctl("export", tmp_path / "export.db", "--config", node.config_path)
+    ctl("export", tmp_path / "export.db", "--config", node.config_path, "--allow-clear-text")
     assert b"secret-value" in (tmp_path / "export.db").read_bytes()
     store, copy = node.data_dir / "storage", tmp_path / "copy"
     rewrite = ["store", "rewrite", f"--encryption-key-file={node.cluster.master_key_file}"]

@@ -93,7 +93,7 @@ def test_a_missing_or_wrong_key_is_reported_as_that_and_changes_nothing(make_nod
         assert message in log
         assert not re.search("damage|corrupt|DATA_LOSS|not-a-key", log)
     wrong = f"--encryption-key-file={tmp_path}/wrong"
-    for command in (["member", "recover", "--yes"], ["defrag"], ["export", tmp_path / "out.db"]):
+    for command in (["member", "recover", "--yes"], ["defrag"], ["export", tmp_path / "out.db", "--allow-clear-text"]):
         assert "no master key was given" in ctl(*command, "--data-dir", node.data_dir, code=1)
         assert "wrong master key" in ctl(*command, "--data-dir", node.data_dir, wrong, code=1)
     assert fingerprint(node.data_dir) == before
@@ -186,7 +186,7 @@ def test_offline_tools_keep_the_data_encrypted(make_node, tmp_path):
         if number == 1:
             shutil.rmtree(node.data_dir / "storage")
             copy.rename(node.data_dir / "storage")
-        ctl("export", tmp_path / f"{number}.db", *source)
+        ctl("export", tmp_path / f"{number}.db", *source, "--allow-clear-text")
         assert find_secrets({"export": (tmp_path / f"{number}.db").read_bytes()}) == set(SECRETS)
     ctl("member", "recover", "--config", node.config_path, "--yes")
     assert find_secrets(read_files(node.data_dir)) == set()

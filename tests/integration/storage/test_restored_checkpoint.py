@@ -41,7 +41,7 @@ def test_the_first_start_loads_the_checkpoint_of_the_restore(
     node.client.KV.Compact(rpc.CompactionRequest(revision=compacted, physical=True))
     node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=make_key(0), range_end=make_key(2)))
     before = read_state(node, compacted)
-    replace_by_restore(node, tmp_path)
+    replace_by_restore(node, tmp_path, "--keep-revisions")
 
     assert re.search(r"index_checkpoint_loaded .*replayed=0\b", restart(node))
 

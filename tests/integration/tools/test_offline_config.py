@@ -110,7 +110,7 @@ def test_a_dry_run_names_what_would_stop_the_restore(backup, tmp_path, section, 
 
 def test_an_export_ignores_mistakes_in_other_sections_and_leaves_the_store_alone(backup, tmp_path):
     storage = f'[storage]\ndir = "{tmp_path}/elsewhere"\n'
-    ctl("snapshot", "restore", backup, "--config", write_config(tmp_path, storage))
+    ctl("snapshot", "restore", backup, "--keep-revisions", "--config", write_config(tmp_path, storage))
     before = {file: file.read_bytes() for file in (tmp_path / "elsewhere").iterdir()}
     config = write_config(tmp_path, storage + '[[api]]\nplugin = "api-etcd"\nio_threads = [1]')
 

@@ -71,7 +71,7 @@ def reconfigure(deployment: SoakDeployment, random: Random) -> None:
 
 def check_restore(deployment: SoakDeployment, backup: Path, saved: Write) -> None:
     spare = deployment.spare
-    result = backups.restore(spare, [backup])
+    result = backups.restore(spare, [backup], "--keep-revisions")
     require(result.returncode == 0, f"{backup} cannot be restored: {result.stderr}")
     head = checks.check_pairs(deployment.model, checks.read_all(deployment, spare.launch()), backup)
     deployment.model.check_contains(head, saved, backup)

@@ -113,7 +113,7 @@ def kill_leader(deployment):
 def check_restore(deployment, store, history, moment):
     spare, source = deployment.spare, f"the restore to {moment.time:.3f}"
     spare.lose_disk()
-    result = backups.restore(spare, [store.url], f"--time=@{moment.time:.6f}")
+    result = backups.restore(spare, [store.url], f"--time=@{moment.time:.6f}", "--keep-revisions")
     require(result.returncode == 0, f"{source} failed: {result.stderr}")
     reply = checks.read_all(deployment, spare.launch())
     head, revision = checks.check_pairs(deployment.model, reply, source), reply.header.revision

@@ -40,6 +40,8 @@ def lose_everything(deployment, backup, random):
     if is_bumped:
         revision += REVISION_JUMP
         flags += [f"--bump-revision={REVISION_JUMP}", "--mark-compacted"]
+    else:
+        flags.append("--keep-revisions")
     deployment.note(f"restoring {backup.files[-1].name} ({len(backup.files)} files) {' '.join(flags)}")
     deployment.model.announce_restore(head)
     deployment.model.announce_settings(backup.settings)

@@ -109,7 +109,7 @@ def rehearse_restores(deployment: YearDeployment) -> None:
     deployment.run(f"{find_command(BACKUP, 'keywayctl snapshot save monday.inc')} {key_flags}")
     by_hand = [deployment.directory / name for name in ("full.db", "monday.inc")]
     for files, write in (([deployment.backup_directory], saved), (by_hand, later)):
-        result = backups.restore(deployment.spare, files)
+        result = backups.restore(deployment.spare, files, "--keep-revisions")
         require(result.returncode == 0, f"the drill failed: {result.stderr}")
         reply = checks.read_all(deployment, deployment.spare.launch())
         head = checks.check_pairs(deployment.model, reply, "the drill")
@@ -255,7 +255,7 @@ def fail_over_and_rejoin(deployment: YearDeployment) -> None:
         node.launch()
     for node in west:
         deployment.wait(f"{node.name} is fenced", lambda node=node: node.has_logged("site_fenced"))
-    deployment.run(f"keywayctl site rejoin west --endpoints {endpoints} --yes")
+    deployment.run(f"keywayctl site rejoin west --endpoints {endpoints} --yes --allow-clear-text")
     deployment.wait_for_voters(deployment.members)
     deployment.run("keywayctl cluster update --primary-site east")
     deployment.install(deployment.members)

@@ -9,7 +9,7 @@
 
 #include "commands.h"
 #include "layout/disk_files.h"
-#include "offline/master_keys.h"
+#include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl::migrate {
 namespace {
@@ -39,6 +39,14 @@ absl::StatusOr<bool> NeedsInitialCopy(const RestoreFlags& place) {
       "`keywayctl migrate restart`");
 }
 
+absl::Status CheckCopyStaysEncrypted(Cluster* source, const RestoreFlags& place) {
+  if (place.allows_clear_text || EncryptsRestoredData(place, /*has_key_file=*/false)) return absl::OkStatus();
+  KW_MIGRATE_TRY(source->Connect());
+  const Client& client = source->client();
+  return CheckSourceIsClear(QueryEncryption(client.context(), client.endpoint()), source->name(),
+                            "without [encryption] the copy");
+}
+
 absl::Status MakeInitialCopy(Cluster* source, const RestoreFlags& place) {
   KW_MIGRATE_LET(store, FindStore(place));
   if (const std::string error = CheckState(place); !error.empty())
@@ -56,9 +64,10 @@ absl::Status MakeInitialCopy(Cluster* source, const RestoreFlags& place) {
     RestoreFlags flags = place;
     flags.files = {snapshot};
     flags.is_quiet = flags.marks_as_copy = true;
-    UseKeysOfConfig(place.config_file);  // The snapshot lies in the data directory, which may be encrypted.
+    // The snapshot lies in the data directory, which may be encrypted.
+    const std::string error = ChooseKeys(place);
     const Context& context = source->client().context();
-    int done = SaveSnapshot(context, snapshot);
+    int done = error.empty() ? SaveSnapshot(context, snapshot) : Fail(kError, error);
     if (done == kOk) done = RunRestore(context, flags, BackupFile::Checksum::kNeeded);
     std::fflush(nullptr);
     ::_exit(done);

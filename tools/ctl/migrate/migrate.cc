@@ -95,6 +95,7 @@ absl::StatusOr<bool> CopyIfNeeded(Clusters* clusters, const MigrationFlags& flag
   const Client& source = clusters->old_side.client();
   if (!clusters->old_side.Connect().ok()) return absl::FailedPreconditionError(DescribeSourceError(source));
   KW_MIGRATE_TRY(CheckOldClusterServes(&clusters->old_side));
+  KW_MIGRATE_TRY(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
   if (checks) KW_MIGRATE_TRY(RunCheck(clusters, flags));
   KW_MIGRATE_TRY(MakeInitialCopy(&clusters->old_side, flags.place));
   return true;
@@ -131,6 +132,7 @@ absl::Status Restart(Clusters* clusters, const MigrationFlags& flags) {
   if (!flags.has_place())
     return absl::InvalidArgumentError("--config is required: give this member's configuration");
   KW_MIGRATE_TRY(CheckOldClusterServes(&clusters->old_side));
+  if (!flags.joins) KW_MIGRATE_TRY(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
   KW_MIGRATE_LET(directories, FindMemberDirectories(flags.place));
   KW_MIGRATE_LET(kept, SetDataAside(directories));
   if (!kept.empty()) Announce("The earlier data is kept in " + Joined(kept, " and ") + ".");

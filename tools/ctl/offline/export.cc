@@ -209,24 +209,29 @@ std::string WriteFile(Keywayd* keywayd, uint64_t revision_count, BackupOutput* o
   if (error.empty()) error = write(0);
   if (error.empty()) error = output->Write(digest.End());
   if (error.empty()) error = output->Flush();
-  return error.empty() ? output->Keep() : error;
+  return error;
 }
 
-int RunExport(const std::string& path, const ExportFlags& flags, bool encrypts) {
+int RunExport(const std::string& path, const ExportFlags& flags, const OutputFlags& output_flags) {
   if (path == "-" || ParseS3Url(path))
     return Fail(
         kBadArguments,
         "exporting a stopped member needs a local file, because its data is first copied next to that file");
   BackupOutput output(path);
-  if (encrypts) {
-    UseKeysOfConfig(flags.config_file);
+  UseKeysOfConfig(flags.config_file);  // They also open an earlier backup of the same name.
+  if (output_flags.encrypts_export) {
     const kw_keys* keys = nullptr;
     if (const std::string error = GetExportKeys(&keys); !error.empty()) return Fail(kInvalidInput, error);
     output.Encrypt(*keys, "");
   }
   MemberCopy copy(path + ".data");
   std::string error = output.CheckPlace();
-  if (error.empty()) error = copy.Make(flags.data_directory, flags.config_file);
+  if (error.empty()) error = copy.ReadConfig(flags.data_directory, flags.config_file);
+  if (error.empty() && !output.is_encrypted() && !output_flags.allows_clear_text) {
+    error = MessageOf(CheckSourceIsClear(copy.IsEncrypted(), "this member", "the export"));
+    if (!error.empty()) error += ". To encrypt the export, add --encrypt. Nothing was saved";
+  }
+  if (error.empty()) error = copy.Make();
   if (!error.empty()) return Fail(kError, error);
   Keywayd keywayd;
   Keywayd::Said said;
@@ -251,33 +256,33 @@ int RunExport(const std::string& path, const ExportFlags& flags, bool encrypts) 
   const uint64_t revision_count = std::strtoull(Joined(said["revisions"]).c_str(), nullptr, 10);
   if (error.empty()) error = WriteFile(&keywayd, revision_count, &output, &progress);
   progress.Hide();
+  if (error.empty()) error = output.Keep(output_flags.replaces);
   if (!error.empty()) return Fail(kError, error);
   PrintLine("Exported to " + path + ", up to revision " + Joined(said["revision"]) + "; last entry: term " +
             Joined(said["term"]) + ", index " + Joined(said["index"]));
   std::fflush(stdout);
   std::fprintf(stderr, "Note: a stopped member may be behind. Other members may have writes after revision %s.\n",
                Joined(said["revision"]).c_str());
-  if (!encrypts && copy.IsEncrypted()) WarnOfClearText(path, kClearExportRemedy);
   return kOk;
 }
 
 }  // namespace
 
-Command* AddExportCommand(Command* root, const Command::Run& save, bool* encrypts) {
+Command* AddExportCommand(Command* root, const Command::Run& save, OutputFlags* output) {
   auto flags = std::make_shared<ExportFlags>();
   return root
       ->Add("export <file>", "Save a backup that etcd can restore, from a running or a stopped member",
             [=](const Arguments& arguments) {
               if (flags->data_directory.empty() && flags->config_file.empty()) return save(arguments);
               if (arguments.size() != 1) return Fail(kBadArguments, "specify exactly one output file");
-              return RunExport(arguments[0], *flags, *encrypts);
+              return RunExport(arguments[0], *flags, *output);
             })
       ->Add("data-dir", &flags->data_directory,
             "The data directory of a stopped member. It is read and not changed.")
       ->Add("config", &flags->config_file,
             "The configuration file of a stopped member. It is required if [storage] or [log] sets dir or a "
             "custom plugin. --data-dir then replaces [node] data_dir.")
-      ->Add("encrypt", encrypts,
+      ->Add("encrypt", &output->encrypts_export,
             "Encrypt the file with the first master key of --encryption-key-file or --config. etcd can then restore "
             "it only after `snapshot decrypt`.")
       ->Add("accept-data-loss", &flags->accepts_loss,

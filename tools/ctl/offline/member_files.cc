@@ -214,9 +214,7 @@ MemberCopy::~MemberCopy() {
   if (is_made_) fs::remove_all(place_, ignored);
 }
 
-std::string MemberCopy::Make(const std::string& data_directory, const std::string& config_file) {
-  std::string error = ReadConfig(data_directory, config_file);
-  if (!error.empty()) return error;
+std::string MemberCopy::Make() {
   std::error_code code;
   ::umask(077);  // It has all that clients have stored.
   const sigset_t stops = BlockStops();  // A signal must not arrive between the directory and its clean-up.
@@ -232,7 +230,7 @@ std::string MemberCopy::Make(const std::string& data_directory, const std::strin
   uint64_t copied_bytes = 0;
   const uint64_t total_bytes = MeasureFilesToCopy(store_) + MeasureFilesToCopy(log_);
   const OnCopied on_copied = [&](uint64_t bytes) { progress.Report("copying", copied_bytes += bytes, total_bytes); };
-  error = CopyDirectory(store_, fs::path(place_) / "storage", on_copied);
+  const std::string error = CopyDirectory(store_, fs::path(place_) / "storage", on_copied);
   return error.empty() ? CopyDirectory(log_, fs::path(place_) / "log", on_copied) : error;
 }
 

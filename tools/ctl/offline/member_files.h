@@ -24,17 +24,17 @@ class MemberCopy {
   MemberCopy(const MemberCopy&) = delete;
   MemberCopy& operator=(const MemberCopy&) = delete;
 
-  // At least one of both is given. Refuses the files of a member that runs. Returns an error text.
-  std::string Make(const std::string& data_directory, const std::string& config_file);
+  // Finds the member's files. At least one of both is given. Call it first. Returns an error text.
+  std::string ReadConfig(const std::string& data_directory, const std::string& config_file);
+  // Copies the files, and refuses those of a member that runs. Returns an error text.
+  std::string Make();
   // The member's configuration. It opens the copy only together with --data-dir place().
   const std::string& config() const { return config_; }
   const std::string& place() const { return place_; }
-  // Returns whether the member's store or log is encrypted. Call Make() first.
+  // Returns whether the member's store or log is encrypted.
   bool IsEncrypted() const;
 
  private:
-  std::string ReadConfig(const std::string& data_directory, const std::string& config_file);
-
   const std::string place_;
   bool is_made_ = false;
   std::string config_;

@@ -14,13 +14,11 @@
 #include "host/common/record_limit.h"
 #include "keyway/closed_prefix.h"
 #include "offline/backup_destination.h"
+#include "offline/restore_revisions.h"
 #include "output/output.h"
 
 namespace keyway::ctl {
 namespace {
-
-// The source keeps writing until its last client has moved. This covers a day of 10,000 writes a second.
-constexpr int64_t kPrefixBumpMin = 1'000'000'000;
 
 bool IsSameBackupFolder(std::string a, std::string b) {
   for (std::string* const folder : {&a, &b}) {
@@ -122,13 +120,13 @@ absl::Status CompletePrefixFlags(RestoreFlags* flags) {
         "of its "
         "keys. Restore into an empty directory");
   }
-  if (flags->bump != 0 && flags->bump < kPrefixBumpMin) {
+  if (flags->bump != 0 && flags->bump < kRevisionBumpDefault) {
     return absl::InvalidArgumentError(absl::StrCat(
-        "with --prefix, --bump-revision must be at least ", kPrefixBumpMin,
+        "with --prefix, --bump-revision must be at least ", kRevisionBumpDefault,
         ", which is the default. The source keeps ",
         "writing, and a client that has seen a revision beyond the new cluster's silently misses changes"));
   }
-  flags->bump = std::max(flags->bump, kPrefixBumpMin);
+  flags->bump = std::max(flags->bump, kRevisionBumpDefault);
   flags->marks_compacted = true;
   return absl::OkStatus();
 }

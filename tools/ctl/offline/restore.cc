@@ -37,7 +37,6 @@
 #include "keyway/key_source.hpp"
 #include "keyway/migration.h"
 #include "keyway/replace_file.hpp"
-#include "offline/backup_destination.h"
 #include "offline/keywayd.h"
 #include "offline/master_keys.h"
 #include "output/output.h"
@@ -48,16 +47,15 @@
 #include "offline/early_restore_mark.h"
 #include "offline/prefix_restore.h"
 #include "offline/restore_place.h"
+#include "offline/restore_quota.h"
 #include "offline/restore_report.h"
+#include "offline/restore_revisions.h"
 #include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl {
 namespace {
 
 namespace fs = std::filesystem;
-
-// A store that begins with more would soon have no next one.
-constexpr int64_t kRevisionMax = int64_t{1} << 62;
 
 // Leases come from the end of a backup. One that ended between a revision and that has no owner any more, but its keys were
 // there: they would stay for good. So it lives on for as long as an etcd client's session does unless told otherwise: who
@@ -67,6 +65,9 @@ constexpr uint64_t kEndedLeaseTtlS = 60;
 // The launcher sets this variable when it adopts etcd's data. It has the last numbers of the head, separated by spaces.
 // The standard input then has the last items for keywayd, including the end, so an incomplete input fails the import.
 const char* GetAdoptedIds() { return std::getenv("KEYWAY_INTERNAL_ADOPTED_IDS"); }
+
+// A node sets this variable when it runs the restore for [cluster] restore_from.
+bool IsAutomaticRestore() { return std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr; }
 
 constexpr uint64_t kProgressStepBytes = 1 << 20;
 constexpr size_t kVarintBytesMax = 10;
@@ -127,6 +128,12 @@ class Sender {
     if (!error.empty()) Send(Item(restore_request::kCancelItem));
     keywayd_->Flush();
     return error;
+  }
+
+  // Tells keywayd whether to install the new store.
+  void SendVerdict(bool installs) {
+    Send(Item(installs ? restore_request::kInstallItem : restore_request::kCancelItem));
+    keywayd_->Flush();
   }
 
  private:
@@ -233,13 +240,9 @@ class Sender {
     });
   }
   void SendRules(const BackupState& state) {
-    const auto send = [this](uint32_t kind, std::string_view name, std::string_view value) {
+    VisitRestoredRules(state, maybe_copy_, [this](uint32_t kind, std::string_view name, std::string_view value) {
       Send(Item('c').Number(kind).Bytes(name).Bytes(value));
-    };
-    if (maybe_copy_ == nullptr) return state.VisitRules(send);
-    for (const PrefixCopy::Rule& rule : maybe_copy_->rules) {
-      if (rule.is_kept) send(rule.kind, rule.name, rule.value);
-    }
+    });
   }
 
   Keywayd* const keywayd_;
@@ -386,9 +389,26 @@ uint64_t CountRestoredBytes(RestoreRecords* records, const std::string& store) {
   return bytes;
 }
 
+// Returns the number in keywayd's line `name`, or 0.
+int64_t ReadSaidNumber(const Keywayd::Said& said, const std::string& name) {
+  const auto found = said.find(name);
+  return found == said.end() ? 0 : std::strtoll(Joined(found->second).c_str(), nullptr, 10);
+}
+
+// Waits until the new store is written, and lets keywayd install it if it fits. Returns an error text.
+std::string ConfirmStore(const RestoreQuota& quota, RestoreRecords* records, Sender* sender, Keywayd* keywayd,
+                         Keywayd::Said* said) {
+  if (std::string error = keywayd->ReadUntil("staged", said); !error.empty()) return error;
+  const absl::Status fit = quota.CheckStore(static_cast<uint64_t>(ReadSaidNumber(*said, "store_bytes")), records);
+  sender->SendVerdict(fit.ok());
+  if (!fit.ok()) (void)keywayd->ReadUntil("done", said);  // It reports the cancellation after deleting the new files.
+  return MessageOf(fit);
+}
+
 // `said` receives the new cluster's ID and voters.
 std::string Restore(BackupState* state, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
-                    const ProgressCallback& on_progress, std::optional<EarlyRestoreMark>* mark, Keywayd::Said* said) {
+                    const RestoreQuota& quota, const ProgressCallback& on_progress,
+                    std::optional<EarlyRestoreMark>* mark, Keywayd::Said* said) {
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
   if (error.empty()) error = CheckState(flags);
@@ -402,7 +422,11 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const PrefixC
   if (!error.empty()) return error;
   std::signal(SIGPIPE, SIG_IGN);  // It says why it ends.
   DeleteAbandonedDownloads(store);
+  const bool checks_quota = GetAdoptedIds() == nullptr;  // The launcher checks an adoption itself.
+  const int64_t bumped_revision = flags.bump == 0 || RunsAsEtcdTool() ? 0 : state->revision() + flags.bump;
   Keywayd keywayd({absl::StrCat(restore_request::kReplaceVariable, "=", flags.replaces_data ? 1 : 0),
+                   absl::StrCat(restore_request::kConfirmVariable, "=", checks_quota ? 1 : 0),
+                   absl::StrCat(restore_request::kBumpedRevisionVariable, "=", bumped_revision),
                    absl::StrCat(restore_request::kBytesVariable, "=", CountRestoredBytes(&records, store))});
   std::vector<std::string> words = {"--restore", "--log-level", "error"};
   if (flags.config_file.empty()) {
@@ -412,8 +436,12 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const PrefixC
     words.insert(words.end(), {"--config", flags.config_file});
     error = keywayd.Start(words);
   }
-  if (error.empty()) error = Sender(&keywayd, maybe_copy, on_progress).SendAll(state, &records, flags);
+  Sender sender(&keywayd, maybe_copy, on_progress);
+  if (error.empty()) error = sender.SendAll(state, &records, flags);
+  if (error.empty() && checks_quota) error = ConfirmStore(quota, &records, &sender, &keywayd, said);
   if (error.empty()) error = keywayd.ReadUntil("done", said);
+  if (const int64_t used = ReadSaidNumber(*said, "used_revision"); used != 0)
+    return ExplainUsedRevisions(state->revision(), flags.bump, used);
   if (error.empty() && flags.replaces_data) ReportKeptData(*directories, (*said)["kept"]);
   return error;
 }
@@ -421,12 +449,7 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const PrefixC
 // Adds the members of the new cluster, so that a restore does not pass over their own backups.
 RestoreTarget AddMembers(const RestoreFlags& flags) {
   RestoreTarget target = flags.target;
-  std::vector<std::string> peers = SplitCommas(flags.cluster);
-  if (!flags.config_file.empty()) {
-    const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
-    if (member.ok()) peers = member->peers;
-  }
-  for (const std::string& peer : peers) target.members.insert({peer, peer.substr(0, peer.find('='))});
+  for (const std::string& peer : ListRestoredPeers(flags)) target.members.insert({peer, peer.substr(0, peer.find('='))});
   return target;
 }
 
@@ -446,71 +469,6 @@ std::string CheckNeedsNoFolder(const RestoreFlags& flags) {
          (flags.files.size() == 1 ? first + " is not a folder" : "several paths were given");
 }
 
-// The highest revision that a bump must pass, and a note for each folder that could not be read.
-struct KnownRevisions {
-  int64_t highest = 0;
-  std::vector<std::string> notes;
-
-  // Returns whether the folder's revision is known.
-  bool Include(const std::string& folder, const absl::StatusOr<int64_t>& revision) {
-    highest = std::max(highest, revision.value_or(0));
-    if (revision.ok()) return true;
-    notes.push_back("the bump may be too small after an earlier restore, because the revisions in " + folder +
-                    " are unknown: " + MessageOf(revision.status()));
-    return false;
-  }
-};
-
-std::chrono::nanoseconds ChooseFolderTimeout(const Context& context) {
-  return std::max<std::chrono::nanoseconds>(context.command_timeout, std::chrono::minutes(1));
-}
-
-// Covers the folder of a named file, and the member's destination. The process must have one thread.
-KnownRevisions QueryOtherFolders(const Context& context, const RestoreFlags& flags) {
-  const std::chrono::nanoseconds timeout = ChooseFolderTimeout(context);
-  KnownRevisions known;
-  const auto include = [&](const auto& query, const BackupDestination& folder) {
-    return known.Include(folder.where, query(folder, timeout));
-  };
-  if (flags.files.size() != 1 || !IsBackupFolder(flags.files.front(), flags.s3_endpoint)) {
-    // Manual backups beside a named file may be of any cluster, and may differ between the voters.
-    const std::string folder = fs::path(flags.files.back()).parent_path();
-    include(QueryHighestRevision, {folder.empty() ? "." : folder, S3AccessOf(flags.s3_endpoint)});
-  }
-  const auto configured = ReadBackupDestination(flags.config_file, flags.data_directory);
-  if (configured.ok() && configured->where != flags.files.front() && include(QueryHighestRevision, *configured))
-    include(QueryHighestManualRevision, *configured);
-  return known;
-}
-
-// Returns the highest revision in `known`, in the backup, and in the folder that the user named.
-int64_t FindHighestKnownRevision(KnownRevisions known, FoundBackup* found) {
-  BackupFolder& folder = found->folder;
-  if (found->is_folder && std::ranges::count(folder.chains, uint64_t{0}, &BackupChain::history) != 0)
-    known.Include(folder.where, ReadHighestManualRevision(&folder));
-  found->notes.insert(found->notes.end(), known.notes.begin(), known.notes.end());
-  return std::max({known.highest, found->state->revision(), folder.FindHighestRevision()});
-}
-
-// Keeps a bump that leads at least half its size beyond `highest`, so that voters agree whether they read the folder or a copy
-// of one file. Any other is raised to the multiple that leads its whole size beyond `highest`, so that voters agree even if
-// the folder grows meanwhile. Returns an error text.
-std::string ExtendBump(int64_t highest, FoundBackup* found, int64_t* bump) {
-  const int64_t restored = found->state->revision();
-  const int64_t steps = highest - restored <= *bump / 2 ? 1 : 2 + (highest - restored - 1) / *bump;
-  if (steps > (kRevisionMax - restored) / *bump) {
-    return "revision " + std::to_string(highest) + " and --bump-revision " + std::to_string(*bump) +
-           " exceed the limit of " + std::to_string(kRevisionMax) + " for a restored revision";
-  }
-  *bump *= steps;
-  if (steps > 1) {
-    found->notes.push_back("the backups know of revision " + std::to_string(highest) + ", so the bump is " +
-                           std::to_string(*bump) + ". To add this member to a restored cluster that already " +
-                           "runs, start it with an empty data directory instead");
-  }
-  return "";
-}
-
 // Returns the error of the real restore for a record that is too large. Segments come from Keyway, and hold none.
 std::string CheckRecordSizes(const BackupState& state) {
   const int64_t files_end = std::min(state.revision(), state.last_file().summary().end());
@@ -524,15 +482,18 @@ std::string CheckRecordSizes(const BackupState& state) {
   return "";
 }
 
-// Without --config, the keys that open the backup also encrypt the new directory.
-void WarnOfClearRestore(const RestoreFlags& flags, const std::string& store, const BackupState& state) {
-  if (flags.config_file.empty() || state.last_file().master_key_id().empty() || IsEncryptedDirectory(store)) return;
-  WarnOfClearText("the restored data in " + store,
-                  "To encrypt it, turn on [encryption] in " + flags.config_file + ", and restore again.");
+// Returns an error text if the restore would decrypt the backup without --allow-clear-text.
+std::string CheckStaysEncrypted(const RestoreFlags& flags, const BackupState& state) {
+  // Without --config, the keys that open the backup also encrypt the new directory.
+  if (flags.allows_clear_text || !state.is_encrypted() || EncryptsRestoredData(flags, /*has_key_file=*/true)) return "";
+  return "the backup is encrypted, but " + (flags.config_file.empty() ? "the base file" : flags.config_file) +
+         " does not turn on [encryption], so the restored data would be in clear text. Turn it on, or add "
+         "--allow-clear-text";
 }
 
 // Checks the member's settings without touching its directory, which may still be in use.
-int RunDryRestore(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy, FoundBackup* found) {
+int RunDryRestore(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
+                  const RestoreQuota& quota, FoundBackup* found) {
   std::string text, error = flags.config_file.empty() ? ConfigOf(flags, &text) : StorePath(flags, &text);
   bool is_valid = true;
   if (error.empty() && !flags.config_file.empty()) error = CheckWithServer(flags, &is_valid);
@@ -541,10 +502,12 @@ int RunDryRestore(const Context& context, const RestoreFlags& flags, const Prefi
   if (!is_valid) {
     std::fprintf(stderr, "Warning: correct the errors in %s before the real restore.\n", flags.config_file.c_str());
   }
-  error = CheckState(flags);
-  if (!error.empty()) std::fprintf(stderr, "Warning: for the real restore, %s.\n", error.c_str());
+  for (const std::string& fault : {CheckState(flags), CheckStaysEncrypted(flags, *found->state)}) {
+    if (!fault.empty()) std::fprintf(stderr, "Warning: for the real restore, %s.\n", fault.c_str());
+  }
+  quota.WarnOfLargeRecords(*found->state, maybe_copy);
   ReportDryRun(context, flags, maybe_copy, found);
-  if (std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") == nullptr) return kOk;
+  if (!IsAutomaticRestore()) return kOk;
   return Fail(kBadArguments, "nothing was restored, because [cluster] restore_flags has --dry-run. Remove that flag");
 }
 
@@ -554,15 +517,17 @@ std::string CheckRestoreFlags(RestoreFlags* flags) {
   if (fault.empty()) fault = MessageOf(CompletePrefixFlags(flags));
   if (fault.empty() && (flags->bump < 0 || (flags->bump != 0) != flags->marks_compacted))
     return "--bump-revision needs a positive value and must be used together with --mark-compacted";
+  if (fault.empty() && flags->is_time_an_age && !flags->is_dry_run && IsRestoredByEachMember(*flags)) {
+    return "an age in --time means another time on each member, which would create separate clusters. Give every "
+           "member --time " + FormatPointInTime(flags->target.time_ms.value_or(0));
+  }
   return fault;
 }
 
 // The result is empty without --prefix. The process must have one thread.
-absl::StatusOr<PrefixTarget> InspectPrefixTarget(const Context& context, const RestoreFlags& flags) {
+absl::StatusOr<PrefixTarget> InspectPrefixTarget(const Context& context, const RestoreFlags& flags,
+                                                 const base_config::BaseConfig& base) {
   if (flags.prefix_copy.prefixes.empty()) return PrefixTarget();
-  base_config::BaseConfig base;
-  const std::string error = flags.config_file.empty() ? LoadBase(flags, &base) : "";
-  if (!error.empty()) return absl::InvalidArgumentError(error);
   return ReadPrefixTarget(flags, base, ChooseFolderTimeout(context));
 }
 
@@ -579,6 +544,38 @@ BackupOptions MakeBackupOptions(const RestoreFlags& flags, BackupFile::Checksum 
 }
 
 }  // namespace
+
+std::vector<std::string> ListRestoredPeers(const RestoreFlags& flags) {
+  if (flags.config_file.empty()) return SplitCommas(flags.cluster);
+  const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
+  return member.ok() ? member->peers : std::vector<std::string>();
+}
+
+bool IsRestoredByEachMember(const RestoreFlags& flags) {
+  std::set<std::string> names;
+  for (const std::string& peer : ListRestoredPeers(flags)) names.insert(peer.substr(0, peer.find('=')));
+  return names.size() > 1 && !IsAutomaticRestore();
+}
+
+void VisitRestoredRules(const BackupState& state, const PrefixCopy* maybe_copy,
+                        const std::function<void(uint32_t kind, std::string_view name, std::string_view value)>& visit) {
+  if (maybe_copy == nullptr) return state.VisitRules(visit);
+  for (const PrefixCopy::Rule& rule : maybe_copy->rules) {
+    if (rule.is_kept) visit(rule.kind, rule.name, rule.value);
+  }
+}
+
+bool EncryptsRestoredData(const RestoreFlags& flags, bool has_key_file) {
+  // A file that cannot be read fails the restore later, with its own error.
+  if (!flags.config_file.empty()) {
+    const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
+    return !member.ok() || member->encrypts_data;
+  }
+  base_config::BaseConfig base;
+  if (!LoadBase(flags, &base).empty()) return true;
+  const base_config::Section* const encryption = base.Find("encryption");
+  return encryption == nullptr ? has_key_file : encryption->GetText("mode") != "decrypt";
+}
 
 std::string ChooseKeys(const RestoreFlags& flags) {
   UseKeysOfConfig(flags.config_file);
@@ -635,8 +632,7 @@ std::string CheckState(const RestoreFlags& flags) {
 
 int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum checksum) {
   // A restore for [cluster] restore_from or an adoption ends with its node, or it would disturb the next attempt.
-  const bool is_of_node =
-      std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr || GetAdoptedIds() != nullptr;
+  const bool is_of_node = IsAutomaticRestore() || GetAdoptedIds() != nullptr;
   if (is_of_node) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   if (const std::string fault = CheckRestoreFlags(&flags); !fault.empty()) return Fail(kBadArguments, fault);
   // What comes from a bucket is put beside the new data, where there has to be room for as much.
@@ -644,6 +640,8 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   if (!flags.is_dry_run && std::any_of(flags.files.begin(), flags.files.end(), ParseS3Url)) {
     error = StorePath(flags, &store);
   }
+  base_config::BaseConfig base;
+  if (error.empty() && flags.config_file.empty()) error = LoadBase(flags, &base);
   if (error.empty()) error = ChooseKeys(flags);
   if (!error.empty()) return Fail(kError, error);
   std::optional<EarlyRestoreMark> mark;
@@ -652,7 +650,7 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   }
   // The progress and the checksum have threads of their own, so the queries come first.
   const KnownRevisions known = flags.bump != 0 ? QueryOtherFolders(context, flags) : KnownRevisions();
-  const absl::StatusOr<PrefixTarget> prefix_target = InspectPrefixTarget(context, flags);
+  const absl::StatusOr<PrefixTarget> prefix_target = InspectPrefixTarget(context, flags, base);
   if (!prefix_target.ok()) return Fail(kError, MessageOf(prefix_target.status()));
   Progress progress;
   ProgressCallback on_progress = progress.MakeCallback();
@@ -670,8 +668,8 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   progress.Hide();
   if (const std::string misuse = found.is_folder ? "" : CheckNeedsNoFolder(flags); !misuse.empty()) error = misuse;
   if (error.empty() && !flags.skips_log) error = CheckLog(found.state->last_file());
-  if (error.empty() && flags.bump != 0)
-    error = ExtendBump(FindHighestKnownRevision(known, &found), &found, &flags.bump);
+  if (error.empty() && !flags.is_dry_run) error = CheckStaysEncrypted(flags, *found.state);
+  if (error.empty() && flags.bump != 0) error = MessageOf(ChooseBump(context, known, &found, &flags));
   absl::StatusOr<PrefixCopy> copy;
   if (error.empty() && !flags.prefix_copy.prefixes.empty()) {
     copy = PlanPrefixRestore(flags, *prefix_target, &found);
@@ -682,14 +680,12 @@ int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum 
   if (maybe_copy == nullptr) NoteClosedPrefixes(&found);
   progress.Hide();  // Reading the manual backups may have shown it again.
   found.PrintNotes();
-  if (flags.is_dry_run) return RunDryRestore(context, flags, maybe_copy, &found);
-  // The restore may give up the privileges that reading the configuration needs. It also reports a failure of this call.
-  (void)StorePath(flags, &store);
+  const RestoreQuota quota(flags, base, *found.state, maybe_copy);
+  if (flags.is_dry_run) return RunDryRestore(context, flags, maybe_copy, quota, &found);
   Keywayd::Said said;
-  error = Restore(found.state.get(), flags, maybe_copy, on_progress, &mark, &said);
+  error = Restore(found.state.get(), flags, maybe_copy, quota, on_progress, &mark, &said);
   if (!error.empty()) return fail(kError);
   progress.Hide();
-  WarnOfClearRestore(flags, store, *found.state);
   if (flags.is_quiet) return kOk;
   if (flags.config_file.empty()) WriteMemberStamp(flags.data_directory);
   ReportRestore(context, flags, maybe_copy, found, std::move(said));
@@ -711,21 +707,28 @@ void AddPlaceFlags(Command* command, RestoreFlags* flags) {
       ->Add("initial-advertise-peer-urls", &flags->peer_urls,
             "This member's peer URLs, if there is no --config. They must match --initial-cluster.")
       ->Add("wal-dir", &flags->log_directory,
-            "The directory of the Raft log, if there is no --config. The default is inside --data-dir.");
+            "The directory of the Raft log, if there is no --config. The default is inside --data-dir.")
+      ->Add("skip-quota-check", &flags->skips_quota,
+            "Create the data directory even if its data exceeds the quota. The cluster then refuses writes until you "
+            "raise the quota.");
+  AddClearTextFlag(command, &flags->allows_clear_text);
 }
 
 namespace {
 
-void AddRestoreFlags(Command* command, RestoreFlags* flags) {
+// `bump_help` and `compaction_help` are the last sentences of the help of those flags.
+void AddRestoreFlags(Command* command, RestoreFlags* flags, const std::string& bump_help,
+                     const std::string& compaction_help) {
   AddPlaceFlags(command, flags);
   command
       ->Add("skip-log-check", &flags->skips_log,
             "Import even if etcd's WAL is ahead of its database. Those writes are lost.")
       ->Add("bump-revision", &flags->bump,
             "Add this number to the revision, so that clients see no revision twice. A multiple is added if "
-            "the backups in the destination show that it is too small. It needs --mark-compacted.")
+            "the backups in the destination show that it is too small. " + bump_help)
       ->Add("mark-compacted", &flags->marks_compacted,
-            "Mark all revisions before the bumped one as compacted, so that clients read everything again.");
+            "Mark all revisions before the bumped one as compacted, so that clients read everything again. " +
+                compaction_help);
 }
 
 struct RestoreTargetFlags {
@@ -766,6 +769,7 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         }
         std::string error = ParseRestoreTarget(*self, *target, &flags->target);
         if (error.empty() && flags->target.time_ms) error = CheckTimeIsWhole(target->time, arguments);
+        if (error.empty()) error = MessageOf(ApplyRevisionDefaults(*self, flags.get()));
         if (!error.empty()) return Fail(kBadArguments, error);
         flags->is_time_an_age = IsAge(target->time);
         flags->files = arguments;
@@ -777,8 +781,13 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         }
         return RunRestore(*context, *flags, BackupFile::Checksum::kNeeded);
       });
-  AddRestoreFlags(restore, flags.get());
-  restore->Add("revision", &flags->target.revision, "Restore up to this revision. 0 means the newest one.")
+  AddRestoreFlags(restore, flags.get(), "The default is at least 1000000000. As etcdutl, the default is no bump.",
+                  "This is the default, except as etcdutl.");
+  restore
+      ->Add("keep-revisions", &flags->keeps_revisions,
+            "Keep the backup's revision and history. Later revisions are used again, so a client that has seen them "
+            "can miss changes and overwrite newer values.")
+      ->Add("revision", &flags->target.revision, "Restore up to this revision. 0 means the newest one.")
       ->Add("time", &target->time, "Restore the state at this time from a folder. " + std::string(kTimeHelp))
       ->Add("cluster-id", &target->cluster_id,
             "Use only this cluster's backups, if several clusters share the folder. `snapshot list` shows the IDs.")
@@ -810,7 +819,7 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         if (const std::string error = AdoptBase(from.get()); !error.empty()) return Fail(kError, error);
         return RunRestore(*context, *from, BackupFile::Checksum::kIfThere);
       });
-  AddRestoreFlags(import, from.get());
+  AddRestoreFlags(import, from.get(), "It needs --mark-compacted.", "It needs --bump-revision.");
   AddKeyFileFlag(import,
                  "Master keys with which the new data directory is encrypted, if there is no --config.");
 }

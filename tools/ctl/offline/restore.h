@@ -3,7 +3,9 @@
 // A new data directory out of backups.
 #pragma once
 
+#include <functional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "backup/read/backup_file.h"
@@ -20,7 +22,9 @@ struct RestoreFlags {
   std::string name, cluster, token, peer_urls,
       log_directory;  // Without a configuration. Empty: as etcdutl has them.
   bool skips_checksum = false, skips_log = false, marks_compacted = false;
+  bool skips_quota = false, allows_clear_text = false, keeps_revisions = false;
   int64_t bump = 0;
+  bool is_bump_default = false;  // No flag has asked for `bump`.
   RestoreTarget target;
   PrefixCopyRequest prefix_copy;  // Without prefixes, everything is restored.
   bool is_time_an_age = false;
@@ -44,6 +48,16 @@ std::string FindLogPath(const RestoreFlags& flags, std::string* out);
 // Members without data join whoever has some only if their configuration says that there is a cluster. Returns an error text.
 std::string CheckState(const RestoreFlags& flags);
 
+// Returns NAME=URL for each peer URL of the new cluster. It is empty for the default member of etcd's flags.
+std::vector<std::string> ListRestoredPeers(const RestoreFlags& flags);
+// Returns whether other members run the same restore. With [cluster] restore_from, they copy this member instead.
+bool IsRestoredByEachMember(const RestoreFlags& flags);
+// Visits the settings and other rules that the new cluster gets.
+void VisitRestoredRules(const BackupState& state, const PrefixCopy* maybe_copy,
+                        const std::function<void(uint32_t kind, std::string_view name, std::string_view value)>& visit);
+
+// Returns whether the new directory is encrypted, given that --encryption-key-file is set or not.
+bool EncryptsRestoredData(const RestoreFlags& flags, bool has_key_file);
 // Selects the master keys that apply without --encryption-key-file. Returns an error text.
 std::string ChooseKeys(const RestoreFlags& flags);
 

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "offline/restore_report.h"
 
-#include <cstdio>
-#include <cstdlib>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -111,17 +109,8 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
                    const FoundBackup& found, Keywayd::Said said) {
   const int64_t revision = found.state->revision();
   const std::string cluster = said["cluster"].empty() ? "" : said["cluster"].front();
-  // With restore_from, only one member restores.
-  const bool is_automatic = std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr;
-  if (flags.is_time_an_age && flags.target.time_ms && said["voter"].size() > 1 && !is_automatic) {
-    std::fprintf(
-        stderr,
-        "Warning: do not repeat this age on the other members. It would mean a later time there, and "
-        "create separate clusters. Use --time %s.\n",
-        FormatPointInTime(*flags.target.time_ms).c_str());
-  }
   if (context.flags.is_json()) {
-    Json json = {{"revision", revision + flags.bump}, {"clusterId", cluster}, {"voters", said["voter"]}};
+    Json json = {{"revision", revision + flags.bump}, {"sourceRevision", revision}, {"clusterId", cluster}, {"voters", said["voter"]}};
     AddRestoreSource(found, &json);
     AddPrefixCopy(maybe_copy, *found.state, &json);
     return PrintJson(json);
@@ -156,8 +145,9 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
   const auto count = [&state](std::string_view bucket) { return CountBucketItems(state, bucket); };
   const bool has_auth = HasAuthentication(state);
   if (context.flags.is_json()) {
+    // Scripts read from this how far a backup reaches, so it includes only a bump that a flag has asked for.
     Json json = {{"dryRun", true},
-                 {"revision", state.revision() + flags.bump},
+                 {"revision", state.revision() + (flags.is_bump_default ? 0 : flags.bump)},
                  {"keys", maybe_copy == nullptr ? state.GetKeys().size() : 0},
                  {"leases", count("lease")},
                  {"users", count("authUsers")},
@@ -168,6 +158,7 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
   }
   std::string text = "Would restore up to revision " + std::to_string(state.revision());
   if (flags.bump != 0) text += ", and bump it to " + std::to_string(state.revision() + flags.bump);
+  if (flags.is_bump_default) text += " or more";
   text += "." + DescribeRestoreSource(*found);
   if (maybe_copy != nullptr) {
     text += DescribePrefixCopy(*maybe_copy, state);

@@ -31,6 +31,7 @@ struct RejoinFlags {
   std::string output = "unreplicated-writes.jsonl";
   std::string fenced_user, fenced_password;
   bool is_confirmed = false;
+  bool allows_clear_text = false;
 };
 
 // Creates `*path`, or `*path` with a number if that exists, because an earlier run's file may be the only copy.
@@ -206,6 +207,9 @@ class SiteRejoin {
         best = &member;
       }
     }
+    for (const auto& [history, source] : sources) {
+      if (const absl::Status status = CheckMayCopyWrites(*source); !status.ok()) return Refuse(MessageOf(status));
+    }
     path_ = flags_.output;
     const std::unique_ptr<std::FILE, int (*)(std::FILE*)> file(CreateUnusedFile(&path_), std::fclose);
     if (file == nullptr) return Refuse("cannot create " + path_ + ": " + std::strerror(errno));
@@ -221,12 +225,15 @@ class SiteRejoin {
     }
     Say("Saved " + std::to_string(saved_count_) + " unreplicated " +
         (saved_count_ == 1 ? "change" : "changes") + " to " + path_ + ".");
-    const auto is_encrypted = [this](const auto& each) {
-      return IsEncryptedMember(context_, each.second->endpoint);
-    };
-    if (saved_count_ != 0 && std::ranges::any_of(sources, is_encrypted))
-      WarnOfClearText(path_, "Delete it when you have repeated the writes that you need.");
     return kOk;
+  }
+
+  [[nodiscard]] absl::Status CheckMayCopyWrites(const SurveyedMember& source) const {
+    if (flags_.allows_clear_text || source.status.fork_revision() >= source.revision()) return absl::OkStatus();
+    absl::StatusOr<bool> encrypts = QueryEncryption(context_, source.endpoint);
+    // A fenced member whose port serves only gRPC may not tell, so the promoted site answers for the cluster.
+    if (!encrypts.ok()) encrypts = QueryEncryption(context_, survey_.FindLeader()->endpoint);
+    return CheckSourceIsClear(encrypts, source.name, "its unreplicated writes in " + flags_.output);
   }
 
   // Returns an error text.
@@ -315,7 +322,7 @@ class SiteRejoin {
 
 void AddSiteRejoinCommand(Command* site, const Context* context) {
   auto flags = std::make_shared<RejoinFlags>();
-  site->Add("rejoin [site]", "Save the unreplicated writes of a fenced site, and make it a standby",
+  Command* const rejoin = site->Add("rejoin [site]", "Save the unreplicated writes of a fenced site, and make it a standby",
             [=](const Arguments& arguments) {
               if (arguments.size() > 1)
                 return Fail(kBadArguments, "site rejoin command accepts at most one site name");
@@ -328,8 +335,9 @@ void AddSiteRejoinCommand(Command* site, const Context* context) {
             "the failover.")
       ->Add("fenced-password", &flags->fenced_password,
             "Password on the fenced members, for --fenced-user or else for --user.")
-      ->Add("yes,y", &flags->is_confirmed, "Do not ask for confirmation.")
-      ->Explain(
+      ->Add("yes,y", &flags->is_confirmed, "Do not ask for confirmation.");
+  AddClearTextFlag(rejoin, &flags->allows_clear_text);
+  rejoin->Explain(
           "Without a site name, all fenced members rejoin. Name a removed one in --endpoints. They must be "
           "running, "
           "and the promoted site must have a "

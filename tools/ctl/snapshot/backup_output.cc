@@ -11,12 +11,15 @@
 
 #include "backup/increment.h"
 #include "backup/place.h"
+#include "backup/read/backup_outline.h"
 #include "output/progress.h"
 
 namespace keyway::ctl {
 namespace {
 
 namespace fs = std::filesystem;
+
+constexpr uint64_t kBboltPageBytesMin = 1024;
 
 // Opens and locks a part that nobody else could have written, can read, or writes to. -1: it is none.
 int OpenLeftPart(const fs::path& path, struct stat* status) {
@@ -65,10 +68,44 @@ std::string RefuseToOverwrite(const std::string& file) {
   return file + " exists and is not a backup: choose another name";
 }
 
-// Returns an error text if the object exists and is not a backup. Credentials that may only write cannot tell, and pass.
-std::string CheckObjectIsReplaceable(const std::string& file, const S3Url& url, const std::string& endpoint) {
+// Reads only the pages that it needs, unless `bytes`, the size of the file or object, is unknown and therefore 0.
+absl::StatusOr<BackupOutline> OutlineStoredBackup(const std::string& path, uint64_t bytes, const std::string& endpoint) {
+  const std::unique_ptr<BackupPlace> place = PlaceAt(FolderOf(path), endpoint);
+  const auto read = [&](uint64_t offset, size_t count, std::string* buffer, std::string_view* out) -> std::string {
+    buffer->clear();
+    const PlaceStatus status = count == 0 ? PlaceStatus() : place->ReadRange(NameOf(path), offset, count, buffer);
+    *out = *buffer;
+    if (!status.ok()) return "cannot be read: " + status.error;
+    return buffer->size() == count ? "" : "is truncated";
+  };
+  BackupFile file;
+  const std::string error = bytes == 0 ? OpenBackup(path, BackupFile::Checksum::kNeeded, endpoint, "", &file)
+                                       : file.OpenUnverified(bytes, read, path);
+  if (!error.empty()) return absl::DataLossError(error);
+  // etcd's own database is like a backup without the checksum.
+  if (bytes != 0 && file.master_key_id().empty() && bytes % kBboltPageBytesMin != kBackupDigestBytes)
+    return absl::DataLossError(path + " is a database without a checksum, not a backup");
+  return ReadBackupOutline(file);
+}
+
+// Returns 0 if there is no such file.
+uint64_t MeasureLocalFile(const std::string& path) {
+  struct stat status = {};
+  return ::stat(path.c_str(), &status) == 0 ? static_cast<uint64_t>(status.st_size) : 0;
+}
+
+}  // namespace
+
+void AddReplaceFlag(Command* command, bool* replaces) {
+  command->Add("replace", replaces,
+               "Replace an existing backup even if it is newer, unreadable or of another cluster, or if the new one "
+               "has no keys. Its data is lost.");
+}
+
+// Credentials that may only write cannot tell whether the object exists, and pass.
+std::string BackupOutput::CheckObjectIsBackup(const S3Url& url) {
   constexpr size_t kHeadBytes = 512;
-  Bucket bucket(S3AccessOf(endpoint), url.bucket);
+  Bucket bucket(S3AccessOf(endpoint_), url.bucket);
   std::vector<ListedFile> objects;
   PlaceStatus status = bucket.List("", {.prefix = url.key, .count_max = 1}, &objects);
   if (!status.ok() && status.code != PlaceStatus::Code::kDenied) return status.error;
@@ -76,16 +113,25 @@ std::string CheckObjectIsReplaceable(const std::string& file, const S3Url& url, 
   if (status.ok() && (!is_listed || objects[0].bytes == 0)) return "";
   std::string head;
   status = bucket.ReadBegin(url.key, kHeadBytes, &head);
-  if (status.ok()) return IsBackupHead(head) ? "" : RefuseToOverwrite(file);
+  if (is_listed || status.ok()) old_object_bytes_ = is_listed ? objects[0].bytes : 0;
+  if (status.ok()) return IsBackupHead(head) ? "" : RefuseToOverwrite(file_);
   if (!is_listed && status.code != PlaceStatus::Code::kTemporary) return "";
   if (status.code != PlaceStatus::Code::kDenied && status.code != PlaceStatus::Code::kArchived) return status.error;
-  return IsBackupSize(objects[0].bytes) ? "" : RefuseToOverwrite(file);
+  return IsBackupSize(objects[0].bytes) ? "" : RefuseToOverwrite(file_);
 }
 
-}  // namespace
+absl::Status BackupOutput::CheckOldBackupIsSuperseded() const {
+  const bool is_remote = ParseS3Url(file_).has_value();
+  const uint64_t old_bytes = is_remote ? old_object_bytes_.value_or(0) : MeasureLocalFile(file_);
+  if (is_remote ? !old_object_bytes_ : old_bytes == 0) return absl::OkStatus();
+  const absl::StatusOr<BackupOutline> old = OutlineStoredBackup(file_, old_bytes, endpoint_);
+  const absl::StatusOr<BackupOutline> fresh = old.ok() ? OutlineStoredBackup(part_, MeasureLocalFile(part_), "") : old;
+  if (fresh.ok()) return CheckSupersedes(*fresh, *old);
+  return absl::FailedPreconditionError("it cannot be compared with the new backup: " + MessageOf(fresh.status()));
+}
 
-std::string BackupOutput::CheckPlace() const {
-  if (const auto url = ParseS3Url(file_)) return CheckObjectIsReplaceable(file_, *url, endpoint_);
+std::string BackupOutput::CheckPlace() {
+  if (const auto url = ParseS3Url(file_)) return CheckObjectIsBackup(*url);
   struct stat status = {};
   if (!is_stdout() && ::stat(FolderOf(file_).c_str(), &status) != 0)
     return Why(FolderOf(file_)) + ". Name a file in a directory that exists and is writable";
@@ -128,8 +174,12 @@ std::string BackupOutput::CheckIncrementPlace(const BackupFile& base) const {
   return "";
 }
 
-std::string BackupOutput::Keep() {
+std::string BackupOutput::Keep(bool replaces_any) {
   if (is_stdout()) return "";
+  if (const absl::Status status = replaces_any ? absl::OkStatus() : CheckOldBackupIsSuperseded(); !status.ok()) {
+    return file_ + " was kept, because " + MessageOf(status) +
+           ". Nothing was saved. Choose another name, or add --replace to lose the old file";
+  }
   Progress progress;
   if (ParseS3Url(file_)) progress.Report("uploading");
   const auto place = PlaceAt(FolderOf(file_), endpoint_, upload_mbit_per_s_, progress.MakeCallback());

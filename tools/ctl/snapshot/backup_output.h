@@ -19,7 +19,9 @@
 #include <string>
 #include <string_view>
 
+#include "absl/status/status.h"
 #include "backup/encrypted_file.h"
+#include "cli/command.h"
 #include "cli/context.h"
 #include "backup/read/remote_backup.h"
 #include "layout/disk_files.h"
@@ -32,6 +34,9 @@ inline bool LockPart(int file, int how) {
   all.l_type = F_WRLCK;
   return ::fcntl(file, how, &all) == 0;
 }
+
+// Adds --replace, for BackupOutput::Keep().
+void AddReplaceFlag(Command* command, bool* replaces);
 
 // Where a backup goes: a file or an object that is there in full or not at all, or stdout.
 class BackupOutput {
@@ -49,6 +54,7 @@ class BackupOutput {
   BackupOutput& operator=(const BackupOutput&) = delete;
 
   bool is_stdout() const { return file_ == "-"; }
+  bool is_encrypted() const { return maybe_keys_ != nullptr; }
   const std::string& part() const { return part_; }
   // Of the part, and of nothing else.
   uint64_t name() const { return name_; }
@@ -62,7 +68,7 @@ class BackupOutput {
   // Each returns an error text.
 
   // Whether nothing is lost that is no backup. To be asked before all work.
-  std::string CheckPlace() const;
+  std::string CheckPlace();
   // Whether an increment on `base` takes the place of no full backup, and of nothing that it needs itself: what `base` follows
   // is looked for beside both. To be asked before all work, too.
   std::string CheckIncrementPlace(const BackupFile& base) const;
@@ -101,9 +107,12 @@ class BackupOutput {
     if (std::string error = encryptor_ ? WriteToFile(encryptor_->Finish()) : ""; !error.empty()) return error;
     return is_stdout() || ::fsync(descriptor_) == 0 ? "" : Why(part_);
   }
-  std::string Keep();
+  // Gives the file its name. Unless `replaces_any` is set, it replaces only a backup that the new one supersedes.
+  std::string Keep(bool replaces_any);
 
  private:
+  std::string CheckObjectIsBackup(const S3Url& url);
+  absl::Status CheckOldBackupIsSuperseded() const;
   std::string WriteToFile(std::string_view bytes) {
     has_begun_ = true;
     if (!layout::WriteAll(descriptor_, bytes)) return Why(is_stdout() ? "stdout" : part_);
@@ -144,6 +153,8 @@ class BackupOutput {
   const int64_t upload_mbit_per_s_;
   std::string part_;
   TemporaryFile remote_part_;
+  // It is set if CheckPlace() has found an object in the bucket, and is 0 if the credentials cannot list its size.
+  std::optional<uint64_t> old_object_bytes_;
   const kw_keys* maybe_keys_ = nullptr;
   std::string base_id_;
   std::optional<BackupEncryptor> encryptor_;

@@ -31,10 +31,11 @@ struct SaveFlags {
   int64_t upload_mbit_per_s = 0;
   bool has_timeout = false;  // Somebody said how long it may take.
   bool is_quiet = false;
-  bool is_export = false, encrypts_export = false;  // An export is for etcd, so a master key alone does not encrypt it.
-  const kw_keys* maybe_keys = nullptr;              // They replace the master keys of the process.
-  bool allows_clear_text =
-      false;  // Without a master key, the file may be plain even if the member is encrypted.
+  bool is_export = false;               // An export is for etcd, so a master key alone does not encrypt it.
+  const kw_keys* maybe_keys = nullptr;  // They replace the master keys of the process.
+  OutputFlags output;
+  bool allows_stale = false;
+  bool is_as_etcdctl = false;  // etcd's scripts expect a plain file from any member, in place of any earlier backup.
 };
 
 constexpr std::chrono::seconds kSilenceMax{60};
@@ -242,15 +243,45 @@ SaveSource ProbeSource(const Context& context, const std::string& endpoint) {
   return {endpoint, client.ConfirmCurrent() == kOk ? "" : client.error()};
 }
 
+// Returns the refusal, or the warning, for a source whose linearizable read has failed.
+std::string DescribeStaleSource(const Context& context, const SaveSource& source) {
+  Client client(AllowLocalLogin(context), {source.endpoint});
+  etcdserverpb::StatusResponse status;
+  const bool has_status = client.Call(kStatus, {}, &status) == kOk;
+  const std::string revision =
+      has_status ? "is at revision " + std::to_string(status.header().revision()) : "has an unknown revision";
+  return "this backup may lack acknowledged writes. It is from " + source.endpoint + ", which " + revision +
+         ", and has completed no linearizable read (" + EscapeControls(source.doubt) +
+         "). If the cluster has a quorum, add its other members to --endpoints";
+}
+
+// Returns an error text if a backup from this source needs a flag that was not given.
+std::string CheckSaveSource(const Context& context, const SaveFlags& flags, const BackupOutput& output,
+                            const SaveSource& source) {
+  if (flags.is_as_etcdctl) return "";
+  if (!source.doubt.empty() && !flags.allows_stale) {
+    return "nothing was saved, because " + DescribeStaleSource(context, source) +
+           ". To save this member's data anyway, add --allow-stale";
+  }
+  if (output.is_encrypted() || flags.output.allows_clear_text) return "";
+  const absl::Status status =
+      CheckSourceIsClear(QueryEncryption(context, source.endpoint), source.endpoint, "this backup");
+  if (status.ok()) return "";
+  return MessageOf(status) + ". To encrypt the backup, add " + (flags.is_export ? "--encrypt and " : "") +
+         "--encryption-key-file FILE. Nothing was saved";
+}
+
 // Downloads from the first current member that sends everything, or else from any other. Returns an error text.
-std::string Save(const Context& context, bool needs_consent, BackupOutput* output, Download* download,
+std::string Save(const Context& context, const SaveFlags& flags, BackupOutput* output, Download* download,
                  SaveSource* source) {
   const auto resume = [&] {
     const std::string endpoint = ResumeDownload(context, download);
     if (!endpoint.empty() && endpoint != source->endpoint) *source = ProbeSource(context, endpoint);
     return !endpoint.empty();
   };
-  if (output->TakeUp(kKept.count()) && download->TakePart().empty() && resume()) return "";
+  // The interrupted run may have had other flags. After a refusal, its part is deleted.
+  if (output->TakeUp(kKept.count()) && download->TakePart().empty() && resume())
+    return CheckSaveSource(context, flags, *output, *source);
   std::string errors;
   std::deque<SaveSource> queue;
   for (const std::string& endpoint : context.flags.endpoints) queue.push_back({endpoint, ""});
@@ -260,12 +291,15 @@ std::string Save(const Context& context, bool needs_consent, BackupOutput* outpu
     Client client(context, {source->endpoint});
     const bool is_connected = client.Connect() == kOk;
     if (is_connected && source->doubt.empty() && client.ConfirmCurrent() != kOk) {
-      queue.push_back({source->endpoint, client.error()});
+      // A member that refuses the credentials would send nothing, with or without --allow-stale.
+      const bool is_denied = client.status().detail() == KW_DETAIL_USER_EMPTY ||
+                             client.status().code == RpcStatus::kUnauthenticated;
+      if (is_denied) errors += (errors.empty() ? "" : "; ") + client.error();
+      if (!is_denied) queue.push_back({source->endpoint, client.error()});
       continue;
     }
-    if (is_connected && needs_consent) {
-      if (std::string refusal = CheckClearBackup(context, source->endpoint); !refusal.empty()) return refusal;
-    }
+    if (std::string refusal = is_connected ? CheckSaveSource(context, flags, *output, *source) : ""; !refusal.empty())
+      return errors.empty() ? refusal : errors + "; " + refusal;
     const std::string error = is_connected ? download->Run(&client, false) : client.error();
     if (error.empty()) return "";
     errors += (errors.empty() ? "" : "; ") + error;
@@ -275,18 +309,6 @@ std::string Save(const Context& context, bool needs_consent, BackupOutput* outpu
     if (!std::exchange(has_repeated, true)) queue.push_back({source->endpoint, ""});
   }
   return errors.empty() ? "no endpoint was specified" : errors;
-}
-
-void WarnOfStaleSource(const Context& context, const SaveSource& source) {
-  Client client(AllowLocalLogin(context), {source.endpoint});
-  etcdserverpb::StatusResponse status;
-  const bool has_status = client.Call(kStatus, {}, &status) == kOk;
-  const std::string revision =
-      has_status ? "is at revision " + std::to_string(status.header().revision()) : "has an unknown revision";
-  std::fprintf(stderr,
-               "Warning: this backup may lack acknowledged writes. It is from %s, which %s, and has completed no "
-               "linearizable read (%s). If the cluster has a quorum, add its other members to --endpoints.\n",
-               source.endpoint.c_str(), revision.c_str(), EscapeControls(source.doubt).c_str());
 }
 
 int RunSave(const Context& context, const SaveFlags& flags) {
@@ -310,20 +332,24 @@ int RunSave(const Context& context, const SaveFlags& flags) {
   const kw_keys* keys = flags.maybe_keys;
   std::string error;
   if (keys == nullptr && !flags.is_export) error = GetMasterKeys(&keys);
-  if (flags.encrypts_export) error = GetExportKeys(&keys);
+  if (flags.output.encrypts_export) error = GetExportKeys(&keys);
   if (!error.empty()) return Fail(kInvalidInput, error);
   if (keys != nullptr) output.Encrypt(*keys, base.id());
   Download download(&output, maybe_base, flags.has_timeout);
-  const bool needs_consent = keys == nullptr && !flags.is_export && !flags.allows_clear_text;
   SaveSource source;
-  error = Save(context, needs_consent, &output, &download, &source);
+  error = Save(context, flags, &output, &download, &source);
   if (const std::string damage = base.FinishChecksum(); !damage.empty()) return Fail(kInvalidInput, damage);
   if (error.empty() && maybe_base != nullptr) error = CheckPart(output.part(), base);
-  if (error.empty()) error = output.Keep();
+  if (error.empty()) error = output.Keep(flags.output.replaces || flags.is_as_etcdctl);
   if (!error.empty()) return Fail(kError, error);
-  if (!source.doubt.empty()) WarnOfStaleSource(context, source);
-  if (keys == nullptr && !needs_consent && !flags.is_quiet && IsEncryptedMember(context, source.endpoint))
-    WarnOfClearText(flags.file, flags.is_export ? kClearExportRemedy : "");
+  if (!source.doubt.empty()) std::fprintf(stderr, "Warning: %s.\n", DescribeStaleSource(context, source).c_str());
+  if (flags.is_as_etcdctl && keys == nullptr && !flags.output.allows_clear_text &&
+      QueryEncryption(context, source.endpoint).value_or(false)) {
+    std::fputs(
+        "Warning: the cluster encrypts its data at rest, but this backup is in clear text. Add "
+        "--encryption-key-file to encrypt it.\n",
+        stderr);
+  }
   if (flags.is_export) {
     Client client(AllowLocalLogin(context), {source.endpoint});
     const PrefixRules rules = ReadPrefixRules(&client, /*is_serializable=*/true);
@@ -415,7 +441,8 @@ int SaveSnapshot(const Context& context, const std::string& file, const kw_keys*
   SaveFlags flags;
   flags.maybe_keys = maybe_keys;
   flags.file = file;
-  flags.is_quiet = flags.allows_clear_text = true;
+  // A migration replicates onward from any revision, and has checked the encryption of its own files.
+  flags.is_quiet = flags.allows_stale = flags.output.allows_clear_text = flags.output.replaces = true;
   return RunSave(context, flags);
 }
 
@@ -433,6 +460,7 @@ void AddSnapshotCommands(Command* root, const Context* context) {
     flags->has_timeout =
         std::any_of(root->flags().begin(), root->flags().end(),
                     [](const Command::Flag& flag) { return flag.name == "command-timeout" && flag.is_set; });
+    flags->is_as_etcdctl = ProgramName() == "etcdctl" && !flags->is_export;
     return RunSave(*context, *flags);
   };
   AddS3Flag(snapshot, &flags->endpoint);
@@ -442,21 +470,23 @@ void AddSnapshotCommands(Command* root, const Context* context) {
   AddDecryptCommand(snapshot, &flags->endpoint);
   Command* const to_save =
       snapshot->Add("save <file>", "Save a backup from a running member (- is standard output)", save)
-          ->Add("base", &flags->base, "An earlier backup. Only the changes since that backup are saved.")
-          ->Add("allow-clear-text", &flags->allows_clear_text,
-                "Save a plain file without --encryption-key-file, even if the member encrypts its data at "
-                "rest.");
+          ->Add("base", &flags->base, "An earlier backup. Only the changes since that backup are saved.");
   const auto save_export = [=](const Arguments& arguments) {
     flags->is_export = true;
     return save(arguments);
   };
-  Command* const to_export = AddExportCommand(root, save_export, &flags->encrypts_export);
+  Command* const to_export = AddExportCommand(root, save_export, &flags->output);
   AddKeyFileFlag(to_export,
                  "Master keys that open an encrypted --data-dir. With --encrypt, the first one encrypts the file.");
   AddS3Flag(to_export, &flags->endpoint);
   for (Command* const command : {to_save, to_export}) {
     command->Add("s3-upload-mbit-per-s", &flags->upload_mbit_per_s,
                  "The upload rate limit in Mbit/s. 0 means no limit.");
+    command->Add("allow-stale", &flags->allows_stale,
+                 "Save a running member's data even if no quorum confirms that it is current. The backup may lack "
+                 "acknowledged writes.");
+    AddClearTextFlag(command, &flags->output.allows_clear_text);
+    AddReplaceFlag(command, &flags->output.replaces);
   }
   snapshot->Add("status <file>", "Verify a backup and print its hash, revision and size",
                 [=](const Arguments& arguments) {

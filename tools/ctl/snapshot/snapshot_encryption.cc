@@ -3,10 +3,11 @@
 
 #include <algorithm>
 #include <chrono>
-#include <cstdio>
+#include <memory>
 #include <optional>
 #include <string_view>
 
+#include "absl/strings/str_cat.h"
 #include "backup/read/backup_file.h"
 #include "backup/read/process_keys.h"
 #include "backup/read/remote_backup.h"
@@ -21,7 +22,17 @@
 namespace keyway::ctl {
 namespace {
 
-int RunDecrypt(const std::string& from, const std::string& to, const std::string& endpoint) {
+struct DecryptFlags {
+  bool allows_clear_text = false;
+  bool replaces = false;
+};
+
+int RunDecrypt(const std::string& from, const std::string& to, const std::string& endpoint,
+               const DecryptFlags& flags) {
+  if (!flags.allows_clear_text) {
+    return Fail(kError, "this command writes all data of " + from +
+                            " in clear text. Nothing was written. To accept that, add --allow-clear-text");
+  }
   BackupOutput output(to, endpoint);
   Progress progress;
   BackupFile file;
@@ -40,9 +51,8 @@ int RunDecrypt(const std::string& from, const std::string& to, const std::string
     error = file.CopyPlainText([&output](std::string_view part) { return output.Write(part); });
   if (error.empty()) error = output.Flush();
   progress.Hide();
-  if (error.empty()) error = output.Keep();
+  if (error.empty()) error = output.Keep(flags.replaces);
   if (!error.empty()) return Fail(kError, error);
-  if (output.is_stdout()) WarnOfClearText(to, "");
   if (!output.is_stdout()) PrintLine("Decrypted to " + to + ", which holds all data in clear text.");
   return kOk;
 }
@@ -54,40 +64,51 @@ Context LimitTime(Context context) {
   return context;
 }
 
-// Returns nothing if the port has no list of plugins: it belongs to etcd, or serves only gRPC.
+// Returns nothing if the port has no list of plugins: it belongs to etcd or a proxy, or serves only gRPC.
 std::optional<bool> FindEncryptionByHttp(const Context& context, const std::string& endpoint) {
   std::string body, ignored;
   if (HttpGet(LimitTime(context), endpoint, "/keyway/plugins", &body, &ignored) != kOk) return std::nullopt;
   const Json inventory = Json::parse(body, nullptr, false);
-  if (!inventory.is_object() || !inventory.contains("plugins")) return false;
+  if (!inventory.is_object() || !inventory.contains("plugins")) return std::nullopt;
   return std::any_of(inventory["plugins"].begin(), inventory["plugins"].end(), [](const Json& plugin) {
     return plugin.is_object() && plugin.value("section", Json()) == kEncryptionSection;
   });
 }
 
-bool FindEncryptionByGrpc(const Context& context, const std::string& endpoint) {
-  const Context bounded = LimitTime(context);
+absl::StatusOr<bool> FindEncryptionByGrpc(const Context& context, const std::string& endpoint) {
+  constexpr int kGrpcUnimplemented = 12;
+  Client client(AllowLocalLogin(LimitTime(context)), {endpoint});
   keywaypb::InspectClusterResponse cluster;
-  if (Client(bounded, {endpoint}).Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk)
-    return false;
-  return std::ranges::any_of(cluster.members(), [&](const keywaypb::MemberReport& one) {
-    return one.member().id() == cluster.header().member_id() &&
-           std::ranges::count(one.plugins(), kEncryptionSection, &keywaypb::PluginInfo::section) != 0;
-  });
+  if (client.Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk) {
+    if (client.status().code == kGrpcUnimplemented) return false;
+    return absl::UnavailableError(client.error());
+  }
+  for (const keywaypb::MemberReport& one : cluster.members()) {
+    if (one.member().id() != cluster.header().member_id() || one.plugins().empty()) continue;
+    return std::ranges::count(one.plugins(), kEncryptionSection, &keywaypb::PluginInfo::section) != 0;
+  }
+  return absl::UnavailableError("its report lists no plugins");
 }
 
 }  // namespace
 
-bool IsEncryptedMember(const Context& context, const std::string& endpoint) {
+void AddClearTextFlag(Command* command, bool* allows) {
+  command->Add("allow-clear-text", allows, "Write the data in clear text even if its source is encrypted at rest.");
+}
+
+absl::StatusOr<bool> QueryEncryption(const Context& context, const std::string& endpoint) {
   const std::optional<bool> listed = FindEncryptionByHttp(context, endpoint);
   return listed.has_value() ? *listed : FindEncryptionByGrpc(context, endpoint);
 }
 
-void WarnOfClearText(const std::string& file, const std::string& remedy) {
-  std::fflush(stdout);
-  std::fprintf(stderr, "Warning: %s is in clear text, although its source is encrypted.%s%s\n",
-               file == "-" ? "the output" : EscapeControls(file).c_str(), remedy.empty() ? "" : " ",
-               remedy.c_str());
+absl::Status CheckSourceIsClear(const absl::StatusOr<bool>& encrypts, const std::string& source,
+                                const std::string& output) {
+  if (encrypts.ok() && !*encrypts) return absl::OkStatus();
+  const std::string cause = encrypts.ok() ? source + " encrypts its data at rest"
+                                          : absl::StrCat(source, " did not tell whether it encrypts its data at rest (",
+                                                         encrypts.status().message(), ")");
+  return absl::FailedPreconditionError(
+      absl::StrCat(cause, ", and ", output, " would be in clear text. To accept that, add --allow-clear-text"));
 }
 
 std::string GetExportKeys(const kw_keys** out) {
@@ -97,30 +118,15 @@ std::string GetExportKeys(const kw_keys** out) {
 }
 
 void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint) {
-  snapshot->Add("decrypt <backup> <file>",
-                "Write an encrypted full backup as a plain file that etcd can restore",
-                [=](const Arguments& arguments) {
-                  if (arguments.size() != 2) {
-                    return Fail(kBadArguments, "specify the encrypted backup and the output file");
-                  }
-                  return RunDecrypt(arguments[0], arguments[1], *s3_endpoint);
-                });
-}
-
-std::string CheckClearBackup(const Context& context, const std::string& endpoint) {
-  const std::optional<bool> listed = FindEncryptionByHttp(context, endpoint);
-  if (listed.has_value() ? !*listed : !FindEncryptionByGrpc(context, endpoint)) return "";
-  // Releases up to 0.7 saved from a port that serves only gRPC, so scripts may rely on that.
-  if (listed.has_value() && std::string_view(program_invocation_short_name) != "etcdctl") {
-    return endpoint +
-           " encrypts its data at rest, and this backup would be in clear text. Nothing was saved. Add "
-           "--encryption-key-file FILE to encrypt the backup, or --allow-clear-text to accept a plain file";
-  }
-  std::fputs(
-      "Warning: the cluster encrypts its data at rest, but this backup is in clear text. Add "
-      "--encryption-key-file to encrypt it.\n",
-      stderr);
-  return "";
+  auto flags = std::make_shared<DecryptFlags>();
+  Command* const decrypt = snapshot->Add(
+      "decrypt <backup> <file>", "Write an encrypted full backup as a plain file that etcd can restore",
+      [=](const Arguments& arguments) {
+        if (arguments.size() != 2) return Fail(kBadArguments, "specify the encrypted backup and the output file");
+        return RunDecrypt(arguments[0], arguments[1], *s3_endpoint, *flags);
+      });
+  AddClearTextFlag(decrypt, &flags->allows_clear_text);
+  AddReplaceFlag(decrypt, &flags->replaces);
 }
 
 }  // namespace keyway::ctl

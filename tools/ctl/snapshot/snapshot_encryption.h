@@ -5,6 +5,7 @@
 
 #include <string>
 
+#include "absl/status/statusor.h"
 #include "cli/command.h"
 #include "cli/context.h"
 #include "keyway/keys.h"
@@ -14,19 +15,17 @@ namespace keyway::ctl {
 // Adds `snapshot decrypt`. `s3_endpoint` is the flag of the command `snapshot`.
 void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint);
 
-// Returns false also if the member at `endpoint` does not tell whether it encrypts its data at rest.
-bool IsEncryptedMember(const Context& context, const std::string& endpoint);
+// Adds --allow-clear-text, which every command needs before it writes encrypted data in clear text.
+void AddClearTextFlag(Command* command, bool* allows);
 
-// Says on standard error that `file`, which may be "-", has encrypted data in clear text. `remedy` is a sentence.
-void WarnOfClearText(const std::string& file, const std::string& remedy);
-inline constexpr const char* kClearExportRemedy =
-    "Unless it is meant for etcd, delete it, and export with --encrypt.";
+// Returns whether the member at `endpoint` encrypts its data at rest. etcd never does. Fails if the member does not tell.
+absl::StatusOr<bool> QueryEncryption(const Context& context, const std::string& endpoint);
+
+// Succeeds only if `encrypts`, the result of QueryEncryption(), is false. `output` names what would be in clear text.
+absl::Status CheckSourceIsClear(const absl::StatusOr<bool>& encrypts, const std::string& source,
+                                const std::string& output);
 
 // Finds the master keys for `export --encrypt`. Returns an error text if there are none.
 std::string GetExportKeys(const kw_keys** out);
-
-// Returns an error text if the member at `endpoint` encrypts its data at rest, so that a backup in clear text needs consent.
-// Under the name etcdctl the program only warns, because scripts for etcd expect a plain file.
-std::string CheckClearBackup(const Context& context, const std::string& endpoint);
 
 }  // namespace keyway::ctl
