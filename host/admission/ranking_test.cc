@@ -36,6 +36,23 @@ TEST(RankingTest, CutsPrefixes) {
   EXPECT_EQ(CutPrefix(std::string_view("\0", 1), 2), "");
 }
 
+TEST(RankingTest, ReportsOnlyTheClientsOfAPrefix) {
+  Ranking ranking(0);
+  ranking.AddLoad(MakeCaller("blue", "10.0.0.1:1"), "/blue/pods/default/a/b/c", {.requests = 2}, 0);
+  ranking.AddLoad(MakeCaller("green", "10.0.0.2:1"), "/green/pods/a", {.requests = 1}, 0);
+  ranking.AddLoad(MakeCaller("probe", "10.0.0.3:1"), "/health", {.requests = 1}, 0);
+  const Holders::Clients holders = {{{"idle", "10.0.0.1"}, {.watches = 3}}};
+
+  for (const char* prefix : {"/blue/", "/blue/po", "/blue/pods/default/a/b/"}) {
+    const Ranking::Report report = ranking.BuildPrefixReport(prefix, holders, Ranking::kWindowNs);
+    EXPECT_EQ(report.users.size(), 2U) << prefix;
+    EXPECT_EQ(FindLoad(report.users, "blue").requests, 2U);
+    ASSERT_EQ(report.addresses.size(), 1U);
+    EXPECT_EQ(FindLoad(report.addresses, "10.0.0.1").watches, 3U);
+  }
+  EXPECT_TRUE(ranking.BuildPrefixReport("/blue/", {}, 2 * Ranking::kWindowNs).users.empty());
+}
+
 TEST(RankingTest, RanksIdleHoldersUntilTheyLetGo) {
   Ranking ranking(0);
   ranking.SetConnectionLister(

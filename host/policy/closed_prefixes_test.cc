@@ -63,6 +63,7 @@ class ClosedPrefixTest : public ::testing::Test {
   template <typename Request>
   Outcome Submit(Asked<Request>* asked) {
     asked->get()->caller = caller_;
+    if (accepts_closed_) asked->get()->flags |= KW_REQ_ACCEPTS_CLOSED;
     member_.service.Submit(asked->get());
     member_.Run();
     while (member_.service.watches.Step()) member_.Run();
@@ -97,6 +98,12 @@ class ClosedPrefixTest : public ::testing::Test {
     lease.request.ttl_s = 60;
     return Submit(&lease);
   }
+  int64_t Renew(int64_t id) {
+    Asked<kw_lease_request> renewal(KW_REQ_LEASE_KEEP_ALIVE);
+    renewal.request.id = id;
+    EXPECT_TRUE(Submit(&renewal).ok());
+    return renewal.reply->lease->ttl_s;
+  }
   Outcome Browse(uint16_t kind, std::string_view prefix) {
     Asked<kw_browse_request> browse(kind);
     browse.request.prefix = ToSlice(prefix);
@@ -112,6 +119,7 @@ class ClosedPrefixTest : public ::testing::Test {
   void Watch(RecordedWatch* recorded, std::string_view key, std::string_view end, int64_t start_revision = 0,
              uint64_t credit_bytes = 1 << 20) {
     member_.service.watches.Open(++watch_count_, {.size = sizeof(kw_watch),
+                                                  .flags = accepts_closed_ ? uint32_t{KW_WATCH_ACCEPTS_CLOSED} : 0,
                                                   .caller = caller_,
                                                   .key = ToSlice(key),
                                                   .end = ToSlice(end),
@@ -129,6 +137,7 @@ class ClosedPrefixTest : public ::testing::Test {
 
   ServingMember member_;
   kw_caller caller_ = {.kind = KW_CALLER_ANONYMOUS};
+  bool accepts_closed_ = false;
   std::string error_;
   uint64_t watch_count_ = 0;
 };
@@ -155,6 +164,34 @@ TEST_F(ClosedPrefixTest, RefusesWritesThatOverlapAndReadsInside) {
   ASSERT_TRUE(SetRule("/p/", "").ok());
   EXPECT_TRUE(Put("/p/new").ok());
   EXPECT_TRUE(Read("/p/1").ok());
+}
+
+TEST_F(ClosedPrefixTest, RefusesWiderReadsUntilThePurge) {
+  const kw_range wide = {.key = ToSlice("/p"), .end = ToSlice("/q")};
+  const kw_op ops[] = {{.kind = KW_OP_RANGE, .range = &wide}, {.kind = KW_OP_PUT, .key = ToSlice("/a")}};
+  const kw_cmp comparison = {.key = wide.key, .end = wide.end, .target = KW_CMP_VERSION, .relation = KW_CMP_EQUAL};
+  const auto read_in_every_way = [&] {
+    return std::vector<Outcome>{Read("/p", "/q"), Read("/p/2", auth::kToTheLast, /*is_serializable=*/true),
+                                Transact({.then_ops = ops, .then_count = 1}),
+                                Transact({.else_ops = ops, .else_count = 2}),
+                                Transact({.cmps = &comparison, .then_ops = ops + 1, .cmp_count = 1, .then_count = 1})};
+  };
+  const std::vector<Outcome> refused(5, kPrefixClosed), served(5, Outcome{});
+  ASSERT_TRUE(SetRule("/p/", "closed").ok());
+
+  EXPECT_EQ(read_in_every_way(), refused);
+  EXPECT_TRUE(Read("/", "/p/").ok());
+  EXPECT_TRUE(Read("/p0", auth::kToTheLast).ok());
+  accepts_closed_ = true;
+  EXPECT_EQ(read_in_every_way(), served);
+  EXPECT_EQ(Read("/p/", "/p0"), kPrefixClosed);
+  accepts_closed_ = false;
+
+  ASSERT_TRUE(SetRule("/p/", "purged").ok());
+  EXPECT_EQ(read_in_every_way(), served);
+  ASSERT_TRUE(SetRule("/p1/", "closed").ok());
+  EXPECT_EQ(Read("/p", "/q"), kPrefixClosed);
+  EXPECT_TRUE(error_.contains("\"/p1/\"")) << error_;
 }
 
 TEST_F(ClosedPrefixTest, RefusesAWriteThatWasAdmittedBeforeTheRuleWasApplied) {
@@ -213,22 +250,56 @@ TEST_F(ClosedPrefixTest, RefusesToRevokeALeaseWithAClosedKeyButLetsItExpire) {
 }
 
 TEST_F(ClosedPrefixTest, RenewsALeaseUnlessAllItsKeysAreClosed) {
-  const auto renew = [this](int64_t id) {
-    Asked<kw_lease_request> renewal(KW_REQ_LEASE_KEEP_ALIVE);
-    renewal.request.id = id;
-    EXPECT_TRUE(Submit(&renewal).ok());
-    return renewal.reply->lease->ttl_s;
-  };
   for (const int64_t lease : {1, 2, 3, 4}) ASSERT_TRUE(ChangeLease(KW_REQ_LEASE_GRANT, lease).ok());
   for (const char* key : {"/p/1", "/p/2", "/q/1"}) ASSERT_TRUE(Put(key, 1).ok());
   for (const char* key : {"/p/3", "/p0"}) ASSERT_TRUE(Put(key, 2).ok());
   for (const char* key : {"/a", "/q/2"}) ASSERT_TRUE(Put(key, 3).ok());
   for (const char* prefix : {"/p/", "/q/"}) ASSERT_TRUE(SetRule(prefix, "closed").ok());
 
-  EXPECT_EQ(renew(1), 0);
-  for (const int64_t lease : {2, 3, 4}) EXPECT_EQ(renew(lease), 60) << lease;
+  EXPECT_EQ(Renew(1), 0);
+  for (const int64_t lease : {2, 3, 4}) EXPECT_EQ(Renew(lease), 60) << lease;
   ASSERT_TRUE(SetRule("/q/", "").ok());
-  EXPECT_EQ(renew(1), 60);
+  EXPECT_EQ(Renew(1), 60);
+}
+
+TEST_F(ClosedPrefixTest, NoLaterWriteMakesAClosedLeaseRenewable) {
+  for (const int64_t lease : {1, 2}) ASSERT_TRUE(ChangeLease(KW_REQ_LEASE_GRANT, lease).ok());
+  ASSERT_TRUE(Put("/p/1", 1).ok());
+  for (const char* key : {"/p/2", "/a"}) ASSERT_TRUE(Put(key, 2).ok());
+  ASSERT_TRUE(SetRule("/p/", "closed").ok());
+
+  EXPECT_EQ(Put("/worker", 1), kPrefixClosed);
+  EXPECT_TRUE(error_.contains("Use a new lease")) << error_;
+  EXPECT_EQ(Renew(1), 0);
+  // A lease with an open key cannot be copied. That changes when it loses the key.
+  EXPECT_TRUE(Put("/a", 2).ok());
+  EXPECT_EQ(Renew(2), 60);
+  ASSERT_TRUE(Put("/a").ok());
+  EXPECT_EQ(Put("/a", 2), kPrefixClosed);
+  EXPECT_EQ(Renew(2), 0);
+}
+
+TEST_F(ClosedPrefixTest, APurgeRevokesTheLeasesThatHaveNoOtherKeys) {
+  constexpr int64_t kLeases = 1000;  // This needs several turns.
+  for (int64_t lease = 1; lease <= kLeases; ++lease) {
+    ASSERT_TRUE(ChangeLease(KW_REQ_LEASE_GRANT, lease).ok());
+    if (lease != 1) {
+      ASSERT_TRUE(Put("/p/lock" + std::to_string(lease), lease).ok());
+    }
+  }
+  ASSERT_TRUE(Put("/a", 2).ok());
+  ASSERT_TRUE(Put("/p0", 3).ok());
+  ASSERT_TRUE(Put("/q/1", 4).ok());
+  for (const char* prefix : {"/p/", "/q/"}) ASSERT_TRUE(SetRule(prefix, "closed").ok());
+
+  ASSERT_TRUE(SetRule("/p/", "purged").ok());
+
+  EXPECT_EQ(member_.state.leases->Ids(), (std::vector<int64_t>{1, 2, 3, 4}));
+  for (const int64_t lease : {1, 2, 3}) EXPECT_EQ(Renew(lease), 60) << lease;
+  for (const int64_t lease : {int64_t{4}, kLeases}) EXPECT_EQ(Renew(lease), 0) << lease;
+  ASSERT_TRUE(SetRule("/q/", "purged").ok());
+  EXPECT_EQ(Renew(4), 0);
+  EXPECT_EQ(key_count(), 2U);
 }
 
 TEST_F(ClosedPrefixTest, MarksTheClosedPrefixesInsideAPurgedOne) {
@@ -237,7 +308,7 @@ TEST_F(ClosedPrefixTest, MarksTheClosedPrefixesInsideAPurgedOne) {
 
   ASSERT_TRUE(SetRule("/p/", "purged").ok());
 
-  EXPECT_EQ(GetRule("/p/x/"), "purged revision=5");
+  EXPECT_EQ(GetRule("/p/x/"), "purged revision=5 purged_at=6");
   EXPECT_EQ(GetRule("/p0/"), "closed revision=5");
 }
 
@@ -246,7 +317,9 @@ TEST_F(ClosedPrefixTest, EndsWatchesInsideAsCompactedUntilItIsReopened) {
   Watch(&current, "/p/", "/p0");
   Watch(&lagging, "/p/1", "", 2, /*credit_bytes=*/0);
   Watch(&future, "/p/", "/p0", 100);
+  accepts_closed_ = true;
   Watch(&wide, "/", "0");
+  accepts_closed_ = false;
 
   ASSERT_TRUE(SetRule("/p/", "closed").ok());
   Watch(&fresh, "/p/1", "");
@@ -262,6 +335,23 @@ TEST_F(ClosedPrefixTest, EndsWatchesInsideAsCompactedUntilItIsReopened) {
   EXPECT_EQ(wide.event_count, 1U);
 }
 
+TEST_F(ClosedPrefixTest, NoWiderWatchSeesThePurgeAsDeletions) {
+  RecordedWatch open, fresh, beside, resumed, later;
+  Watch(&open, "/p", "/q");
+  Watch(&beside, "/", "/p/");
+  ASSERT_TRUE(SetRule("/p/", "closed").ok());
+  Watch(&fresh, "", auth::kToTheLast);
+  ASSERT_TRUE(SetRule("/p/", "purged").ok());
+  Watch(&resumed, "/p", "/q", revision());
+  Watch(&later, "/p", "/q");
+
+  for (const char* key : {"/a", "/p0"}) ASSERT_TRUE(Put(key).ok());
+
+  for (const RecordedWatch* watch : {&open, &fresh, &resumed}) EXPECT_TRUE(watch->IsCompacted());
+  EXPECT_EQ(beside.event_count, 1U);
+  EXPECT_EQ(later.event_count, 1U);
+}
+
 TEST_F(ClosedPrefixTest, PurgesInOneRevisionEvenWithoutSpace) {
   constexpr size_t kKeys = 2500;  // This needs several turns.
   for (size_t i = 2; i < kKeys; ++i) ASSERT_TRUE(Put("/p/x" + std::to_string(i)).ok());
@@ -273,11 +363,13 @@ TEST_F(ClosedPrefixTest, PurgesInOneRevisionEvenWithoutSpace) {
   alarm.request.alarm = {.member_id = 1, .kind = KW_ALARM_NO_SPACE};
   ASSERT_TRUE(Submit(&alarm).ok());
   RecordedWatch wide;
+  accepts_closed_ = true;
   Watch(&wide, "/", "0");
 
   for (const char* value : {"closed", "purged", "purged", "closed"}) ASSERT_TRUE(SetRule("/p/", value).ok());
 
-  EXPECT_EQ(GetRule("/p/"), "purged revision=" + std::to_string(closed_at));
+  EXPECT_EQ(GetRule("/p/"),
+            "purged revision=" + std::to_string(closed_at) + " purged_at=" + std::to_string(closed_at + 2));
   EXPECT_EQ(revision(), closed_at + 2);
   EXPECT_EQ(key_count(), 2U);
   EXPECT_EQ(wide.event_count, kKeys);

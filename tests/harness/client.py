@@ -37,7 +37,7 @@ from etcd import keyway_pb2 as keyway  # noqa: E402
 from etcd import kv_pb2 as kv  # noqa: E402
 from etcd import rpc_pb2 as rpc  # noqa: E402
 
-__all__ = ["Client", "grpc", "health", "keyway", "kv", "open_channel", "prefix_end", "rpc"]
+__all__ = ["ACCEPT_CLOSED", "Client", "grpc", "health", "keyway", "kv", "open_channel", "prefix_end", "rpc"]
 
 _OPTIONS = [
     ("grpc.max_receive_message_length", -1),
@@ -48,6 +48,8 @@ _OPTIONS = [
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_retries", 0),
 ]
+# With this metadata, a range that is wider than a closed prefix includes its keys.
+ACCEPT_CLOSED = [("keyway-accept-closed", "1")]
 CALL_TIMEOUT_S = 30 * paths.SLOWNESS
 # HashKV reads the whole store, from a disk that other tests use too. A retry would start again from the first record.
 HASH_TIMEOUT_S = 120 * paths.SLOWNESS
@@ -135,12 +137,12 @@ class Client:
     def revision(self, timeout=CALL_TIMEOUT_S):
         return self.get(b"\0", timeout=timeout).header.revision
 
-    def prefix(self, prefix, page=10000):
+    def prefix(self, prefix, page=10000, metadata=None):
         """All pairs with the prefix, at one revision, read in pages."""
         key, end, revision, pairs = prefix, prefix_end(prefix), 0, []
         while True:
             reply = self.KV.Range(
-                rpc.RangeRequest(key=key, range_end=end, limit=page, revision=revision)
+                rpc.RangeRequest(key=key, range_end=end, limit=page, revision=revision), metadata=metadata
             )
             revision = revision or reply.header.revision
             pairs.extend(reply.kvs)

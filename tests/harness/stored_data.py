@@ -8,7 +8,7 @@ import tarfile
 from typing import Any
 
 from harness import paths
-from harness.client import Client, rpc
+from harness.client import ACCEPT_CLOSED, Client, rpc
 from harness.cluster import Cluster, KeywayNode
 from harness.ctl import run_ctl
 
@@ -112,10 +112,11 @@ def hash_contents(client: Client, revision: int, compact_revision: int) -> str:
     """
     parts: list[bytes] = []
     for at in (compact_revision, revision):
-        pairs = client.KV.Range(rpc.RangeRequest(revision=at, **EVERY_KEY)).kvs
+        pairs = client.KV.Range(rpc.RangeRequest(revision=at, **EVERY_KEY), metadata=ACCEPT_CLOSED).kvs
         parts += [pair.SerializeToString() for pair in pairs]
     create = rpc.WatchCreateRequest(start_revision=compact_revision + 1, **EVERY_KEY)
-    stream = client.Watch.Watch(iter([rpc.WatchRequest(create_request=create)]), timeout=30)
+    requests = iter([rpc.WatchRequest(create_request=create)])
+    stream = client.Watch.Watch(requests, timeout=30, metadata=ACCEPT_CLOSED)
     for reply in stream:
         assert not reply.canceled, reply
         parts += [event.SerializeToString() for event in reply.events if event.kv.mod_revision <= revision]

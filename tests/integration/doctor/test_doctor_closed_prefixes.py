@@ -78,7 +78,7 @@ def test_each_refusal_counts_for_its_prefix_and_only_root_sees_the_names(label: 
             client.call(method, [request.SerializeToString()], stays_open=method == b"Watch/Watch")
         prefixes = send(node.endpoint, "/v3/keyway/cluster/inspect", {}).json["closed_prefixes"]
         counts = [[one["requests"] for one in each.get("clients", [])] for each in prefixes]
-        assert counts == [[], ["1"], ["1"], ["1"], ["1"], [], ["1"]], prefixes
+        assert counts == [[], ["1"], ["1"], ["1"], ["1"], ["2"], ["1"]], prefixes
 
         add_reader(node.client, "reader", b"/put/")
         require_login(node.client)

@@ -106,6 +106,9 @@ def close_prefixes(cluster: StoredCluster, node: Any) -> None:
     prefixes = ("closed/", "purged/", "reopened/")
     for prefix in prefixes:
         node.client.put(f"{prefix}key".encode(), b"1")
+    if cluster.options["cluster_version"] >= 9:  # The purge revokes this lease.
+        node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=9, TTL=100000))
+        node.client.KV.Put(rpc.PutRequest(key=b"purged/lock", lease=9))
     keywayctl = cluster.options["program"].with_name("keywayctl")
     subprocess.run([keywayctl, f"--endpoints={node.endpoint}", "prefix", "close", *prefixes], check=True)
 

@@ -49,7 +49,6 @@ class PrefixMove {
     for (const std::unique_ptr<Watcher>& watcher : watchers_) EXPECT_TRUE(watcher->has_ended);
     CheckKeys(closure.revision, /*is_purged=*/false);
     if (purges) {
-      lease_ = 0;  // After the purge, it could be revoked without a write in the prefix.
       InjectFault();
       ChangeRule(kPurgePrefixValue);
       Pass(100 * kMillisecond);
@@ -78,6 +77,17 @@ class PrefixMove {
     rule.request.name = ToSlice(kMoved);
     rule.request.value = ToSlice(value);
     return Await(slot, &rule);
+  }
+
+  // Cuts the power of all machines, and returns the outcome of a local read of the prefix on the one that restarts.
+  keyway::Outcome ReadAfterPowerLoss(size_t slot) {
+    for (size_t other = 0; other < 3; ++other) cluster_.KillMachine(other, /*power_loss=*/true);
+    EXPECT_TRUE(cluster_.StartAlone(slot));
+    Pass(kSecond);
+    auto& range = ranges_.emplace_back("/moved/key");
+    range.get()->caller = {.kind = KW_CALLER_INTERNAL};
+    range.get()->flags = KW_REQ_SERIALIZABLE;
+    return Await(slot, &range);
   }
 
   [[nodiscard]] size_t refused_count() const { return refused_count_; }
@@ -180,10 +190,11 @@ class PrefixMove {
   void WatchAllMembers() {
     for (size_t slot = 0; slot < 3; ++slot) {
       watchers_.push_back(std::make_unique<Watcher>(Watcher{.slot = slot}));
+      const bool is_wider = random_.Chance(500'000);
       cluster_.WatchOpen(slot, {.size = sizeof(kw_watch),
                                 .caller = {.kind = KW_CALLER_ANONYMOUS},
-                                .key = ToSlice(kMoved),
-                                .end = ToSlice(kMovedEnd),
+                                .key = ToSlice(is_wider ? "/m" : kMoved),
+                                .end = ToSlice(is_wider ? "/n" : kMovedEnd),
                                 .credit_bytes = 1 << 20,
                                 .sink = &sink_,
                                 .ctx = watchers_.back().get()});
@@ -260,6 +271,7 @@ class PrefixMove {
       }
       auto& range = ranges_.emplace_back("/");
       range.request.range.end = ToSlice("0");
+      range.get()->flags = KW_REQ_ACCEPTS_CLOSED;
       ASSERT_TRUE(Await(slot, &range).ok());
       const auto response = ToResponse(*range.reply);
       std::set<std::string> found;
@@ -319,6 +331,15 @@ TEST(ClosedPrefix, IsExactUnderFaults) {
     move.CheckMembersAgree();
     EXPECT_GT(move.refused_count(), 0U);
     EXPECT_GT(move.frozen_count(), 0U);
+  }
+}
+
+TEST(ClosedPrefix, SurvivesTheCrashOfAMemberThatHasAppliedIt) {
+  for (uint64_t seed = 1; seed <= 6; ++seed) {
+    SCOPED_TRACE("seed " + std::to_string(seed));
+    PrefixMove move(seed);
+    ASSERT_TRUE(move.TryRule(seed % 3, kClosePrefixValue).ok());
+    EXPECT_EQ(move.ReadAfterPowerLoss(seed % 3), Failure(KW_DETAIL_PREFIX_CLOSED));
   }
 }
 
