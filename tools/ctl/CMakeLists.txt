@@ -13,7 +13,8 @@ add_library(keyway_ctl STATIC
   client/session.cc client/socket.cc client/watcher.cc
   cluster/auth.cc cluster/cluster_history.cc
   cluster/cluster_version.cc cluster/endpoint.cc cluster/maintenance.cc cluster/member.cc
-  cluster/checked_change.cc cluster/member_prune.cc cluster/quota.cc cluster/rate_limits.cc cluster/settings.cc
+  cluster/affected_clients.cc cluster/checked_change.cc
+  cluster/member_prune.cc cluster/quota.cc cluster/rate_limits.cc cluster/settings.cc
   diagnose/bundle.cc diagnose/check.cc diagnose/doctor.cc diagnose/survey.cc diagnose/events.cc diagnose/top.cc diagnose/usage.cc
   keys/browse.cc keys/kv.cc keys/lease.cc keys/lock.cc keys/mirror.cc keys/past_revision.cc keys/txn.cc
   keys/txn_text.cc keys/watch.cc
@@ -30,7 +31,7 @@ add_library(keyway_ctl STATIC
   plugin/plugin_build.cc plugin/test_server.cc
   plugin/plugin_dev.cc plugin/plugin_new.cc plugin/plugin_try.cc
   rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc rewind/plan.cc rewind/rewind_command.cc
-  rewind/selection.cc
+  rewind/deletion_watch.cc rewind/selection.cc
   setup/certificate_list.cc setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
   setup/cluster_state.cc setup/member_config.cc setup/setup_commands.cc
   site/catch_up.cc site/failover.cc site/member_survey.cc site/rejoin.cc site/site_commands.cc site/sites.cc site/switchover.cc

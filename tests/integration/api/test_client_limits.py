@@ -398,8 +398,6 @@ def test_a_rule_that_probably_misses_its_client_gets_a_warning(start):
     assert warn(*limit, "--prefix=/a/") == ""
     assert "applies to all users" in warn(*limit, "--user=alice", "--prefix=/a/")
     assert "authentication is disabled" in warn(*limit, "--for-user=alice")
-    assert "not a wildcard" in warn(*limit, "--prefix=/a/*")
-    assert "--each-child" in warn("quota", "set", "/a/*", "--keys=1")
     add_reader(node.client, "alice", b"/a/")
     require_login(node.client)
     assert warn(ROOT, *limit, "--prefix=/a/") == warn(ROOT, *limit, "--for-user=alice") == ""

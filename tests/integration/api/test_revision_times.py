@@ -65,6 +65,27 @@ def test_times_are_exact_survive_a_crash_and_end_with_their_store(make_cluster):
     assert "knows no revision" in run_ctl(node, "get", "k", "--time", times["b"], code=1).stderr
 
 
+def test_a_time_without_an_exact_revision_is_refused(make_cluster):
+    node = make_cluster(1, tls="0").one
+    revision = node.client.put(b"k", b"old").header.revision
+    file = node.data_dir / "revision-times"
+    wait_until("the note is saved", lambda: file.exists() and file.read_bytes()[-28] == revision)
+    notes = file.read_bytes()
+    node.client.put(b"k", b"new")
+    node.kill()
+    file.write_bytes(notes)  # A power failure has lost the last note.
+    time.sleep(1.2)  # An uncertainty of one second is accepted.
+    moment = read_clock()
+    node.start()
+    node.client.put(b"k", b"newest")
+
+    code, output, errors = read_version(node, moment)
+    assert (code, output) == (1, "") and f"with --rev {revision}" in errors
+    errors = run_ctl(node, "rewind", "k", "--time", moment, "--yes", code=1).stderr
+    assert f"with --revision {revision}" in errors
+    assert run_ctl(node, "get", "k", "--print-value-only").stdout == "newest\n"
+
+
 def test_a_member_that_was_down_gets_the_times_from_its_peers(make_cluster):
     cluster = make_cluster(3)
     late = cluster.followers()[0]

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """One client or one slip of an operator must not stop the others: history, blocks, cleanup and risky changes."""
 
+import contextlib
 import json
 import os
 import pty
@@ -193,8 +194,9 @@ def answer_on_a_terminal(node: Any, answer: bytes, *arguments: str) -> tuple[int
         )
         os.close(terminal)
         text = b""
-        while not text.endswith((b"cluster.\r\n", b"changed\r\n")):
-            text += os.read(master, 4096)
+        with contextlib.suppress(OSError):  # Linux reports the end of a terminal's output as EIO.
+            while more := os.read(master, 4096):
+                text += more
         return done.returncode, text.decode()
     finally:
         os.close(master)
@@ -222,7 +224,7 @@ def test_a_risky_change_asks_on_a_terminal_and_warns_a_script(start: Start) -> N
         (("quota", "remove", "/t/a/"), "already has 2 keys"),
         (("quota", "set", "", "--keys=1"), "applies to all keys"),
         (
-            ("limit", "set", "--for-user=", "--prefix=/a/", "--requests=5", "--expires=7d"),
+            ("limit", "set", "--for-user=", "--prefix=/a/", "--requests=5", "--expires=7d", "--yes"),
             "--for-user is empty",
         ),
         (("limit", "set", "--prefix=/a/", "--priority=low"), "drops its request rate, expiry"),
@@ -231,6 +233,60 @@ def test_a_risky_change_asks_on_a_terminal_and_warns_a_script(start: Start) -> N
         errors = run_ctl(node, *arguments).stderr
         assert warning in errors if warning else errors == "", arguments
     assert node.client.status().dbSizeQuota == 8
+
+
+def test_an_ambiguous_selection_needs_a_confirmation(start: Start) -> None:
+    node = start(1).one
+    for arguments, warning in [
+        (("limit", "set", "--for-user=", "--prefix=/a/", "--block"), "--for-user is empty"),
+        (("limit", "set", "--prefix=/a/*", "--requests=5"), "not a wildcard"),
+        (("quota", "set", "/a/*", "--keys=1"), "--each-child"),
+        (("limit", "remove", "--address=", "--prefix=/a/"), "--address is empty"),
+    ]:
+        rules = ctl(node, arguments[0], "list")
+        errors = ctl(node, *arguments, code=1)
+        assert warning in errors and "--yes" in errors
+        assert ctl(node, arguments[0], "list") == rules
+        ctl(node, *arguments, "--yes")
+        assert ctl(node, arguments[0], "list") != rules
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "disconnect --address=127.0.0.0/8",
+        "limit set --address=127.0.0.1 --block",
+        "limit set --address=0.0.0.0/0 --block",
+        "limit set --prefix=/t/ --block",
+        "quota set /t/ --keys=1",
+    ],
+)
+def test_a_command_that_stops_clients_shows_them_and_asks(start: Start, command: str) -> None:
+    arguments = command.split()
+    node = start(1).one
+
+    def decline() -> bool:
+        node.client.put(b"/t/%s" % os.urandom(4).hex().encode(), b"v")
+        code, text = answer_on_a_terminal(node, b"n\n", *arguments)
+        assert (code, text.count("[y/N]"), "Nothing was changed" in text) == (1, 1, True), text
+        return "address 127.0.0.1: " in text
+
+    wait_until("the ranking has the client", decline)
+    node.client.put(b"/t/last", b"v")
+    code, text = answer_on_a_terminal(node, b"y\n", *arguments)
+    assert (code, text.count("[y/N]")) == (0, 1), text
+
+
+def test_prune_names_the_members_and_asks(start: Start) -> None:
+    cluster = start(3)
+    kept, *others = cluster
+    prune = ("member", "prune", f"--keep={kept.name}")
+    code, text = answer_on_a_terminal(kept, b"n\n", *prune)
+    named = text.partition("their clients: ")[2].partition(".")[0].split(", ")
+    assert (code, sorted(named)) == (1, sorted(node.name for node in others)), text
+    assert len(ctl(kept, "member", "list", "-w", "simple").splitlines()) == 3
+    code, text = answer_on_a_terminal(kept, b"y\n", *prune)
+    assert (code, text.count("[y/N]"), text.count("removed from cluster")) == (0, 1, 2), text
 
 
 def test_a_tenant_sees_only_its_own_quotas(start: Start) -> None:

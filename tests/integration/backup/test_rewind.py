@@ -11,12 +11,14 @@ import subprocess
 import pytest
 
 from harness import paths
+from harness.background import Background
 from harness.client import prefix_end, rpc
 from harness.cluster import wait_until
 from harness.console_api import add_reader, require_login
 from harness.ctl import ctl, make_ctl_command, run_ctl
 from harness.migration import FailingProxy
 from harness.rewind import compact_after_backup, make_backup_section, read_clock
+from harness.suspension import Suspension
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -221,6 +223,83 @@ def test_a_change_after_the_preview_is_kept_and_reported(node):
     assert "changed 3 keys" in errors
     assert all(f"{key.decode()} was left alone" in errors for key in theirs)
     assert read_prefix(node, b"/a/") == {**theirs, b"/a/2": b"old", b"/a/3": b"old"}
+
+
+def test_a_key_that_is_created_and_deleted_after_the_preview_is_never_written(node):
+    revision = put_all(node, {b"/a/%03d" % number: b"old" for number in range(250)})
+    delete_prefix(node, b"/a/")
+    with preview(node, "/a/", "--revision", revision) as process:
+        put_all(node, {b"/a/007": b"theirs", b"/a/249": b"theirs"})
+        delete_prefix(node, b"/a/")
+        run_ctl(node, "compaction", "--physical", before := put_all(node, {b"/other": b""}))
+        errors = process.communicate("y\n")[1]
+    assert process.returncode == 1 and "changed 2 keys" in errors
+    assert "/a/007 was left alone" in errors and "/a/249 was left alone" in errors
+    assert len(read_prefix(node, b"/a/")) == 248
+    for moment in range(before, node.client.revision() + 1):
+        for key in (b"/a/007", b"/a/249"):
+            assert not node.client.KV.Range(rpc.RangeRequest(key=key, revision=moment)).kvs
+
+
+def test_a_rewind_stops_if_it_cannot_know_the_deletions_since_its_preview(node):
+    revision = put_all(node, {b"/a/key": b"old"})
+    delete_prefix(node, b"/a/")
+    with preview(node, "/a/", "--revision", revision) as process:
+        node.kill()
+        node.start()
+        put_all(node, {b"/a/key": b"theirs"})
+        delete_prefix(node, b"/a/")
+        run_ctl(node, "compaction", "--physical", put_all(node, {b"/other": b""}))
+        errors = process.communicate("y\n")[1]
+    assert process.returncode == 1 and "since the preview has been compacted" in errors
+    assert read_prefix(node, b"/a/") == {}
+
+
+def test_a_deletion_that_overtakes_the_transaction_wins(make_cluster, tmp_path):
+    node = make_cluster(1, tls="0").one
+    revision = put_all(node, {b"/a/contested": b"old", b"/a/quiet": b"old"})
+    delete_prefix(node, b"/a/")
+    with Suspension(lambda _node, method, _request: method, "Txn", keeps_request=True) as suspension:
+        flags = [f"--revision={revision}", "--yes", "--command-timeout=60s"]
+        words = [paths.KEYWAYCTL, "rewind", "/a/", *flags, f"--endpoints={suspension.add_proxy(node)}"]
+        with Background(tmp_path / "rewind", words) as command:
+            suspension.command = command
+            wait_until("the transaction is in flight", lambda: suspension.has_request_ended)
+            put_all(node, {b"/a/contested": b"theirs"})
+            delete_prefix(node, b"/a/")
+            suspension.is_delivered.set()
+            wait_until("the transaction commits", lambda: b"/a/quiet" in read_prefix(node, b"/a/"))
+            assert suspension.resume() == 1
+            assert "/a/contested was left alone" in command.err.read_text()
+    assert read_prefix(node, b"/a/") == {b"/a/quiet": b"old"}
+
+
+def test_a_key_with_a_live_lease_is_skipped_and_reported(node):
+    def put_leased(key):
+        node.client.KV.Put(rpc.PutRequest(key=key, value=b"held", lease=1))
+
+    revision = put_all(node, {b"/a/config": b"old", b"/a/leader": b"old", b"/a/late": b"old"})
+    node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=1, TTL=3600))
+    held = [b"/a/leader", *(b"/a/lock/%02d" % number for number in range(60))]
+    for key in held:
+        put_leased(key)
+    put_all(node, {b"/a/config": b"new", b"/a/late": b"new"})
+    lines = [f"  skip    {key.decode()} (it has a live lease)" for key in held]
+
+    dry_run = run_ctl(node, "rewind", "/a/", "--revision", revision, "--dry-run", "-w", "json")
+    assert json.loads(dry_run.stdout)["live_leases"] == len(held)
+    assert run_ctl(node, "rewind", "/a/", "--revision", revision, code=1).stdout.splitlines()[1:62] == lines
+    with preview(node, "/a/", "--revision", revision, "--ended-leases=detach") as process:
+        put_leased(b"/a/late")
+        output, errors = process.communicate("y\n")
+    assert output.partition("Skipped 61 keys with a live lease:\n")[2].splitlines()[:61] == lines
+    assert "/a/late was left alone" in errors
+    expected = {b"/a/config": b"old", **dict.fromkeys([*held, b"/a/late"], b"held")}
+    assert read_prefix(node, b"/a/") == expected
+
+    copied = put_all(node, {b"/b/key": b"v"})
+    run_ctl(node, "rewind", "/b/", "--revision", copied, "--to-prefix=/a/lock/", "--yes")
+    assert read_prefix(node, b"/a/") == expected | {b"/a/lock/key": b"v"}
 
 
 def test_keys_keep_a_live_lease_and_are_skipped_or_detached_from_an_ended_one(node):

@@ -158,6 +158,45 @@ def test_a_deleted_prefix_comes_back(page, node):
     )  # Six parts of the batch with the conflict, and three whole batches.
 
 
+def test_a_rewind_spares_leased_keys_and_later_deletions(page, node):
+    for name in (b"config", b"contested", b"leader", b"overtaken"):
+        node.client.put(b"/held/" + name, b"old")
+    revision = node.client.revision()
+    lease = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID
+    for key in (b"/held/leader", b"/held/lock"):
+        node.client.KV.Put(rpc.PutRequest(key=key, value=b"held", lease=lease))
+    for key in (b"/held/config", b"/held/contested", b"/held/overtaken"):
+        delete_prefix(node, key)
+
+    def write_and_delete(key):
+        node.client.put(key, b"theirs")
+        delete_prefix(node, key)
+
+    def overtake(route):
+        if b64(b"/held/overtaken") in route.request.post_data and "request_put" in route.request.post_data:
+            write_and_delete(b"/held/overtaken")
+        route.continue_()
+
+    page.goto(format_url(node, prefix="/held/", tab="rewind", rev=revision))
+    expect(page.locator(".notice", has_text="live lease").locator("li")).to_have_count(2)
+    click(page, "Rewind")
+    write_and_delete(b"/held/contested")
+    page.route("**/kv/txn", overtake)
+    click(page.get_by_role("dialog"), "Rewind 3 keys")
+
+    conflicts = page.locator(".notice", has_text="changed after the preview").locator("li")
+    expect(conflicts).to_have_text(["/held/contested", "/held/overtaken"])
+    skipped = page.locator(".notice", has_text="were skipped, because they have a live lease").locator("li")
+    expect(skipped).to_have_text(["/held/leader", "/held/lock"])
+
+    page.goto(format_url(node, key="/held/leader", tab="history", rev=revision))
+    click(page, "Restore this version")
+    click(page.get_by_role("dialog"), "Restore")
+    expect(page.get_by_role("dialog")).to_contain_text("live lease")
+    expected = {b"/held/config": b"old", b"/held/leader": b"held", b"/held/lock": b"held"}
+    assert read_values(node, b"/held/") == expected
+
+
 def test_a_prefix_returns_to_a_time(page, node):
     node.client.put(b"/timed/changed", b"old")
     node.client.put(b"/timed/same", b"same")

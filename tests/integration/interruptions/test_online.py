@@ -345,6 +345,11 @@ class Rewind(Numbering, Scene):
             self.node.client.put(key, b"newer")
         self.expected, self.has_conflict = read_pairs(self.node), True
 
+    def same_and_deletes(self) -> None:
+        self.same()
+        self.node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"app/deleted"))
+        self.expected, self.has_conflict = read_pairs(self.node), True
+
     def check_safety(self) -> None:
         assert read_pairs(self.node) == self.expected
 
@@ -392,7 +397,7 @@ TABLE = {
         Failover, "west:status west:promote", {"same": None, "later_outage": "west:promote"}
     ),
     "rejoin": Procedure(Rejoin, "west:status east:status east:read east:rejoin", {"same": None}),
-    "rewind": Procedure(Rewind, "Txn-1 Txn-2", {"same": None, "same_and_writes": None}),
+    "rewind": Procedure(Rewind, "Txn-1 Txn-2", {"same": None, "same_and_writes": None, "same_and_deletes": None}),
 }
 # These points are not in the table, because their outcome differs once the request is applied.
 EXTRA_POINTS = [("rejoin", "east:rejoin", "in-flight", "west_lost")]
@@ -406,6 +411,7 @@ CI_SAMPLE = {
     ("failover", "west:promote", "in-flight", "later_outage"),
     ("rejoin", "east:rejoin", "in-flight", "west_lost"),
     ("rewind", "Txn-2", "in-flight", "same_and_writes"),
+    ("rewind", "Txn-2", "in-flight", "same_and_deletes"),
 }
 
 

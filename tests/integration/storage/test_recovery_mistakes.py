@@ -38,8 +38,8 @@ def test_mistyped_times_and_paths_are_explained(node, folder, tmp_path):
     assert "Specify its folder" in run_ctl(node, *restore, *folder.glob("*.seg"), code=3).stderr
     assert "No such file" in run_ctl(node, *restore, tmp_path / "typo", "--time=1s", code=3).stderr
     assert "has no backup" in run_ctl(node, "snapshot", "list", tmp_path, "--ranges").stderr
-    copy = run_ctl(node, "rewind", "/a/", "--time=0s", "--to-prefix=/copy")
-    assert "--to-prefix does not" in copy.stdout
+    copy = run_ctl(node, "rewind", "/a/", "--time=0s", "--to-prefix=/copy", code=128)
+    assert "--to-prefix does not" in copy.stderr
 
     members = "--initial-cluster=default=http://127.0.0.1:1,b=http://127.0.0.1:2"
     key = f"--encryption-key-file={node.cluster.master_key_file}"

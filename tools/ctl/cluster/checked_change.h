@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <string>
 
 #include "cli/command.h"
@@ -13,6 +14,7 @@
 namespace keyway::ctl {
 
 inline constexpr const char* kCanceledText = "canceled. Nothing was changed";
+inline constexpr const char* kUnconfirmedText = "nothing was changed. If this is what you meant, add --yes";
 
 // Adds the flag --yes, and returns `command`.
 Command* AddYesFlag(Command* command, bool* is_confirmed);
@@ -25,13 +27,14 @@ bool ConfirmWarning(const std::string& warning, bool is_confirmed,
                     WithoutTerminal without_terminal = WithoutTerminal::kProceed);
 
 // Sends the change with a check. If the server has a warning, this sends it again after ConfirmWarning(). Returns the
-// result of the last call.
+// result of the last call. `show_affected` may be empty, and runs before the warning is printed.
 template <typename Request, typename Response>
 int CallChecked(Client* client, const Method<Request, Response>& method, Request request, Response* response,
-                bool is_confirmed) {
+                bool is_confirmed, const std::function<void()>& show_affected = {}) {
   request.set_check(true);
   const int code = client->Call(method, request, response);
   if (code == kOk || client->status().code != KW_ABORTED) return code;
+  if (show_affected) show_affected();
   if (!ConfirmWarning(client->status().text, is_confirmed)) {
     return client->Keep({KW_FAILED_PRECONDITION, kCanceledText});
   }

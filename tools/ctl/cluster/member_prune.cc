@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "client/client.h"
+#include "cluster/checked_change.h"
 #include "keyway/abi.h"
 #include "output/output.h"
 #include "site/sites.h"
@@ -21,6 +22,7 @@ constexpr std::chrono::milliseconds kPruneRetryPause{300};
 
 struct PruneFlags {
   std::string keep;
+  bool is_confirmed = false;
   std::chrono::nanoseconds timeout = std::chrono::minutes(2);
 };
 
@@ -107,10 +109,25 @@ int SpareOtherSites(Client* client, const std::vector<std::string>& keep,
   return kOk;
 }
 
+// Asks about the members that `confirmed` lacks, and adds them to it. The list can grow while the command runs.
+bool ConfirmRemovals(const std::vector<ListedMember>& surplus, bool is_confirmed,
+                     std::set<uint64_t>* confirmed) {
+  std::vector<std::string> names;
+  for (const ListedMember& member : surplus) {
+    if (confirmed->insert(member.id()).second)
+      names.push_back(member.name().empty() ? HexId(member.id()) : member.name());
+  }
+  return names.empty() ||
+         ConfirmWarning("These members will be removed permanently, and will stop serving their clients: " +
+                            Joined(names, ", ") + ".",
+                        is_confirmed);
+}
+
 int RunMemberPrune(const Context& context, const PruneFlags& flags) {
   const std::vector<std::string> keep = SplitCommas(flags.keep);
   if (keep.empty()) return Fail(kBadArguments, "specify the members that remain with --keep=NAME,NAME");
-  const auto deadline = std::chrono::steady_clock::now() + flags.timeout;
+  auto deadline = std::chrono::steady_clock::now() + flags.timeout;
+  std::set<uint64_t> confirmed;
   // One client for all attempts: after an error, it moves on to the next endpoint.
   for (Client client(context);;) {
     etcdserverpb::MemberListRequest request;
@@ -136,6 +153,9 @@ int RunMemberPrune(const Context& context, const PruneFlags& flags) {
       if (kept_voters.empty() && !std::ranges::all_of(surplus, &ListedMember::islearner)) {
         return Fail(kError, "--keep names no voter of this cluster. Compare it with `keywayctl member list`");
       }
+      const auto asked_at = std::chrono::steady_clock::now();
+      if (!ConfirmRemovals(surplus, flags.is_confirmed, &confirmed)) return Fail(kError, kCanceledText);
+      deadline += std::chrono::steady_clock::now() - asked_at;
       bool is_leader = false;
       const ListedMember next = ChooseSurplusMember(context, surplus, &is_leader);
       if (is_leader) TransferLeadership(context, next, kept_voters);
@@ -152,12 +172,13 @@ int RunMemberPrune(const Context& context, const PruneFlags& flags) {
 
 void AddPruneCommand(Command* member, const Context* context) {
   auto flags = std::make_shared<PruneFlags>();
-  member
+  Command* const prune = member
       ->Add("prune", "Remove all members except the named ones, one at a time",
             [=](const Arguments& words) {
               if (!words.empty()) return Fail(kBadArguments, "member prune takes no arguments; use --keep");
               return RunMemberPrune(*context, *flags);
-            })
+            });
+  AddYesFlag(prune, &flags->is_confirmed)
       ->Add("keep", &flags->keep,
             "Names of the members that remain, separated by commas. Names of no member are ignored. Sites "
             "without a named member are left alone.")

@@ -13,6 +13,7 @@
 #include "client/client.h"
 #include "client/methods.h"
 #include "client/own_calls.h"
+#include "cluster/affected_clients.h"
 #include "cluster/checked_change.h"
 #include "etcd/quotas.pb.h"
 #include "keyway/abi.h"
@@ -71,6 +72,8 @@ int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments
                 "quota set needs --keys or --bytes above 0. To lift a quota, use `quota remove`");
   }
   if (context.flags.write_out == "fields") return FailForm(context.flags);
+  if (!ConfirmLiteralWildcard(arguments[0], "Use --each-child to limit each child of a prefix", flags.is_confirmed))
+    return Fail(kError, kUnconfirmedText);
   keywaypb::SetQuotaRequest request;
   request.set_prefix(arguments[0]);
   request.set_each_child(flags.is_for_each_child);
@@ -79,9 +82,11 @@ int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments
   request.set_bytes_max(bytes);
   keywaypb::SetQuotaResponse response;
   Client client(context);
-  if (const int code = CallChecked(&client, kSetQuota, request, &response, flags.is_confirmed); code != kOk)
+  keywaypb::LimitSelector selector;
+  selector.set_prefix(arguments[0]);
+  const auto show = [&] { ShowAffectedClients(context, selector); };
+  if (const int code = CallChecked(&client, kSetQuota, request, &response, flags.is_confirmed, show); code != kOk)
     return FailQuotaCall(code, client);
-  WarnAboutWildcard(arguments[0], "Use --each-child to limit each child of a prefix");
   std::vector<std::string> limits;
   if (flags.keys != 0) limits.push_back(std::to_string(flags.keys) + (flags.keys == 1 ? " key" : " keys"));
   if (bytes != 0) limits.push_back(ShowQuotaBytes(bytes));
@@ -164,6 +169,12 @@ void WarnAboutWildcard(const std::string& prefix, const char* advice) {
   if (prefix.find('*') == std::string::npos) return;
   std::fprintf(stderr, "Warning: the * in %s is not a wildcard, and matches only itself. %s.\n",
                QuoteForTerminal(prefix).c_str(), advice);
+}
+
+bool ConfirmLiteralWildcard(const std::string& prefix, const char* advice, bool is_confirmed) {
+  return prefix.find('*') == std::string::npos ||
+         ConfirmWarning("the * in " + prefix + " is not a wildcard, and matches only itself. " + advice + ".",
+                        is_confirmed, WithoutTerminal::kRefuse);
 }
 
 void AddQuotaCommands(Command* root, const Context* context) {

@@ -20,5 +20,7 @@ std::optional<keywaypb::ListQuotasResponse> ReadQuotaRules(const Context& contex
 
 // Prints a warning that ends with `advice` if the prefix of a quota or limit looks like a pattern.
 void WarnAboutWildcard(const std::string& prefix, const char* advice);
+// Returns whether to go on. A prefix that looks like a pattern gets the same warning, and needs a confirmation.
+bool ConfirmLiteralWildcard(const std::string& prefix, const char* advice, bool is_confirmed);
 
 }  // namespace keyway::ctl

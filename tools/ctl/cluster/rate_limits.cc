@@ -15,10 +15,12 @@
 #include "cli/flag_values.h"
 #include "client/methods.h"
 #include "client/own_calls.h"
+#include "cluster/affected_clients.h"
 #include "cluster/checked_change.h"
 #include "cluster/quota.h"
 #include "keyway/abi.h"
 #include "keyway/detail.h"
+#include "limits/rule.h"
 #include "output/quoting.h"
 #include "output/show.h"
 #include "text/ambiguous_value.h"
@@ -73,7 +75,7 @@ bool ConfirmEmptySelectors(const LimitFlags& flags, Command* command) {
   if (flags.prefix.empty() && command->IsSet("prefix")) names.emplace_back("--prefix");
   return names.empty() || ConfirmWarning(Joined(names, " and ") + (names.size() == 1 ? " is" : " are") +
                                              " empty, which selects everything. Is a variable not set?",
-                                         flags.is_confirmed);
+                                         flags.is_confirmed, WithoutTerminal::kRefuse);
 }
 
 std::string DescribeSelector(const keywaypb::LimitSelector& selector) {
@@ -128,6 +130,30 @@ std::string FindUserMistake(const std::string& user, const keywaypb::TopResponse
          " has no account and is not among the busiest users. Check the name in `keywayctl top`";
 }
 
+// A block is sent only after its clients have been shown and it has been confirmed.
+int SendLimit(Client* client, const keywaypb::SetLimitRequest& request, bool is_confirmed,
+              keywaypb::SetLimitResponse* response) {
+  const keywaypb::LimitSelector& selector = request.limit().selector();
+  const auto show = [&] { ShowAffectedClients(client->context(), selector); };
+  if (!request.limit().block()) return CallChecked(client, kSetLimit, request, response, is_confirmed, show);
+  // The server warns of a block for all clients, and reports an invalid address.
+  const std::optional<limits::Network> network = limits::ParseNetwork(selector.address());
+  const bool is_narrow_address =
+      network.has_value() && (network->bits != 0 || network->family == limits::Network::Family::kUnix);
+  if (selector.user().empty() && !is_narrow_address)
+    return CallChecked(client, kSetLimit, request, response, is_confirmed, show);
+  show();
+  const std::string period = request.expires_in_ms() == 0
+                                 ? "until the rule is removed"
+                                 : "for " + Duration(std::chrono::milliseconds(request.expires_in_ms()));
+  if (!ConfirmWarning("This blocks " + DescribeSelector(selector) + " " + period +
+                          ". The matching watches end, and the leases expire.",
+                      is_confirmed)) {
+    return client->Keep({KW_FAILED_PRECONDITION, kCanceledText});
+  }
+  return CallChecked(client, kSetLimit, request, response, /*is_confirmed=*/true);
+}
+
 int RunLimitSet(const Context& context, const LimitFlags& flags, Command* command,
                 const Arguments& arguments) {
   keywaypb::SetLimitRequest request;
@@ -152,7 +178,9 @@ int RunLimitSet(const Context& context, const LimitFlags& flags, Command* comman
     return Fail(kBadArguments, "--requests, --bytes, --queue and --expires must not be negative");
   }
   if (context.flags.write_out == "fields") return FailForm(context.flags);
-  if (!ConfirmEmptySelectors(flags, command)) return Fail(kError, kCanceledText);
+  if (!ConfirmEmptySelectors(flags, command)) return Fail(kError, kUnconfirmedText);
+  if (!ConfirmLiteralWildcard(flags.prefix, "A prefix already matches all keys that begin with it", flags.is_confirmed))
+    return Fail(kError, kUnconfirmedText);
   limit->set_requests_per_second(static_cast<uint64_t>(flags.requests));
   limit->set_bytes_per_second(static_cast<uint64_t>(bytes));
   limit->set_priority(static_cast<keywaypb::Limit::Priority>(priority - kLimitPriorities.begin()));
@@ -162,11 +190,10 @@ int RunLimitSet(const Context& context, const LimitFlags& flags, Command* comman
   request.set_expires_in_ms(std::chrono::ceil<std::chrono::milliseconds>(flags.expires).count());
   keywaypb::SetLimitResponse response;
   Client client(context);
-  if (const int code = CallChecked(&client, kSetLimit, request, &response, flags.is_confirmed); code != kOk)
+  if (const int code = SendLimit(&client, request, flags.is_confirmed, &response); code != kOk)
     return FailLimitsCall(code, client);
   const int code = Show(context, response,
                         [&] { PrintLine("Set the limit for " + DescribeSelector(limit->selector()) + "."); });
-  WarnAboutWildcard(flags.prefix, "A prefix already matches all keys that begin with it");
   const std::string mistake = FindUserMistake(flags.user, CheckEnforcement(&client), &client);
   if (!mistake.empty()) std::fprintf(stderr, "Warning: %s.\n", mistake.c_str());
   return code;
@@ -180,7 +207,7 @@ int RunLimitRemove(const Context& context, const LimitFlags& flags, Command* com
     return Fail(kBadArguments, error);
   }
   if (context.flags.write_out == "fields") return FailForm(context.flags);
-  if (!ConfirmEmptySelectors(flags, command)) return Fail(kError, kCanceledText);
+  if (!ConfirmEmptySelectors(flags, command)) return Fail(kError, kUnconfirmedText);
   const std::string selected = DescribeSelector(request.selector());
   keywaypb::RemoveLimitResponse response;
   Client client(context);
@@ -254,6 +281,15 @@ int RunDisconnect(const Context& context, const LimitFlags& flags, const Argumen
                 "select the connections with --for-user, --address or both, whose values must not be empty. "
                 "--user is your own login");
   }
+  keywaypb::LimitSelector selector;
+  selector.set_user(flags.user);
+  selector.set_address(flags.address);
+  ShowAffectedClients(AllowLocalLogin(context), selector);
+  if (!ConfirmWarning("This closes the connections of " + DescribeSelector(selector) +
+                          ". Their requests in flight fail, and their watches end.",
+                      flags.is_confirmed)) {
+    return Fail(kError, kCanceledText);
+  }
   keywaypb::CloseConnectionsRequest request;
   request.set_user(flags.user);
   request.set_address(flags.address);
@@ -305,7 +341,8 @@ void AddDisconnectCommand(Command* root, const Context* context) {
   flags->disconnect =
       root->Add("disconnect", "Close a client's connections on all members",
                 [=](const Arguments& words) { return RunDisconnect(*context, *flags, words); });
-  flags->disconnect->Add("for-user", &flags->user, "Close the connections of this user.")
+  AddYesFlag(flags->disconnect, &flags->is_confirmed)
+      ->Add("for-user", &flags->user, "Close the connections of this user.")
       ->Add("address", &flags->address,
             "Close the connections from this IP address or network, such as 10.0.0.0/8, or unix.")
       ->Explain(

@@ -2,7 +2,6 @@
 #include "keys/past_revision.h"
 
 #include <algorithm>
-#include <cstdio>
 
 #include "backup/read/point_in_time.h"
 #include "etcd/times.pb.h"
@@ -81,7 +80,10 @@ int SetRevisionByTime(Client* client, const std::string& time, etcdserverpb::Ran
                             ". `keywayctl rewind --from FOLDER_OR_URL --to-prefix` can copy older keys from "
                             "the backups");
   }
-  if (!past.doubt.empty()) std::fprintf(stderr, "Warning: %s.\n", past.doubt.c_str());
+  if (!past.doubt.empty()) {
+    return Fail(kError, past.doubt + ". To read that revision anyway, replace --time with --rev " +
+                            std::to_string(past.revision));
+  }
   request->set_revision(past.revision);
   return kOk;
 }

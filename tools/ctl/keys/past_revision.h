@@ -26,7 +26,7 @@ struct PastRevision {
 // With `is_local`, only the member at the endpoint is asked.
 Fault FindPastRevision(Client* client, uint64_t time_us, bool is_local, PastRevision* out);
 
-// Sets the revision of `request` for `get --time`, and prints any warning. Returns the exit code of a reported error.
+// Sets the revision of `request` for `get --time`, if that is exact. Returns the exit code of a reported error.
 int SetRevisionByTime(Client* client, const std::string& time, etcdserverpb::RangeRequest* request);
 
 }  // namespace keyway::ctl

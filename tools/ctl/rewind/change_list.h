@@ -15,9 +15,12 @@
 namespace keyway::ctl {
 
 struct KeyChange {
-  enum Kind : uint8_t { kCreate, kChange, kDelete, kSkip, kKindCount };
+  // The last two kinds are not written: kSkip because the earlier lease has ended, and kLeased because the key has a
+  // lease now.
+  enum Kind : uint8_t { kCreate, kChange, kDelete, kSkip, kLeased, kKindCount };
   struct Head {
     int64_t mod_revision = 0;  // The key must still have it. 0 means that the key must not exist.
+    int64_t seen_revision = 0;  // The revision at which the plan read the key, or found it absent.
     int64_t lease = 0;
     Kind kind = kCreate;
     bool frees_space = false;

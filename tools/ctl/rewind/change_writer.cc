@@ -4,11 +4,13 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
+#include <optional>
 #include <span>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "client/guarded_call.h"
 #include "client/session.h"
 #include "output/progress.h"
 #include "output/quoting.h"
@@ -42,6 +44,8 @@ etcdserverpb::TxnRequest MakeGuardedTxn(std::span<const KeyChange> changes) {
   return txn;
 }
 
+bool IsCreation(const KeyChange& change) { return change.head.kind == KeyChange::kCreate; }
+
 bool IsInClosedPrefix(const KeyChange& change, const RewindResult& result) {
   return std::ranges::any_of(result.closed_prefixes,
                              [&](const std::string& prefix) { return change.key.starts_with(prefix); });
@@ -49,8 +53,14 @@ bool IsInClosedPrefix(const KeyChange& change, const RewindResult& result) {
 
 class ChangeWriter {
  public:
-  ChangeWriter(Client* client, uint64_t total, bool detaches_leases, RewindResult* result)
-      : client_(client), detaches_leases_(detaches_leases), result_(result), total_count_(total) {}
+  // `maybe_deletions` is null if the plan creates no key.
+  ChangeWriter(Client* client, uint64_t total, bool detaches_leases, DeletionWatch* maybe_deletions,
+               RewindResult* result)
+      : client_(client),
+        detaches_leases_(detaches_leases),
+        maybe_deletions_(maybe_deletions),
+        result_(result),
+        total_count_(total) {}
 
   Fault Add(KeyChange change) {
     const size_t bytes = (2 * change.key.size()) + change.value.size();
@@ -79,12 +89,10 @@ class ChangeWriter {
     if (changes.empty()) return {};
     etcdserverpb::TxnResponse response;
     int code = client_->SleepUntil(std::chrono::steady_clock::now());  // This only checks for a signal.
-    if (code == kOk) code = CallThroughOutage(client_, kTxn, MakeGuardedTxn(changes), &response);
-    if (code == kOk && response.succeeded()) {
-      for (const KeyChange& change : changes) ++result_->written[change.head.kind];
-      return {};
-    }
-    if (code == kInterrupted || (code != kOk && ClassifyFailure(client_->status()) != FailureKind::kFinal)) {
+    if (code == kOk) code = SendTxn(changes, &response);
+    if (code == kOk && response.succeeded()) return VerifyWritten(changes, response.header().revision());
+    if (code == kInterrupted || IsHistoryLost() ||
+        (code != kOk && ClassifyFailure(client_->status()) != FailureKind::kFinal)) {
       return ExplainFailure(code, changes.front());
     }
     // The transaction had no effect. Halving it finds the responsible keys, or gets below a limit.
@@ -105,6 +113,66 @@ class ChangeWriter {
     change.head.lease = 0;
     if (detaches_leases_) return Write(changes);
     result_->unwritten_keys.insert(change.key);
+    return {};
+  }
+
+  // No comparison can show that a missing key was written and deleted again, so each attempt to create keys checks the
+  // history first. If that finds such a key, the result is that of a failed comparison.
+  int SendTxn(std::span<const KeyChange> changes, etcdserverpb::TxnResponse* response) {
+    const etcdserverpb::TxnRequest txn = MakeGuardedTxn(changes);
+    if (std::ranges::none_of(changes, IsCreation)) return CallThroughOutage(client_, kTxn, txn, response);
+    RetryPolicy policy = MakeOutagePolicy();
+    return client_->Retry(&policy, [&]() -> int {
+      std::optional<RpcStatus> withdrawal;
+      const int code = CallGuarded(client_, kTxn, txn, response, client_->context().command_timeout, [&] {
+        const auto was_deleted = [this](const KeyChange& change) { return WasDeleted(change); };
+        if (const int check = ReadLatestDeletions(changes.front().key); check != kOk) {
+          withdrawal = client_->status();
+        } else if (std::ranges::any_of(changes, was_deleted)) {
+          withdrawal = RpcStatus{};
+        }
+        return !withdrawal.has_value();
+      });
+      if (code != kOk && client_->SleepUntil(std::chrono::steady_clock::now()) != kOk) return kInterrupted;
+      return withdrawal.has_value() ? client_->Keep(*withdrawal) : code;
+    });
+  }
+
+  int ReadLatestDeletions(const std::string& readable_key) {
+    etcdserverpb::RangeRequest request;
+    request.set_key(readable_key);
+    request.set_count_only(true);
+    etcdserverpb::RangeResponse now;
+    const int code = client_->Call(kRange, request, &now);
+    return code != kOk ? code : maybe_deletions_->CatchUp(now.header().revision());
+  }
+
+  // Returns whether the change creates a key that another client has deleted since the plan found it absent.
+  [[nodiscard]] bool WasDeleted(const KeyChange& change) const {
+    return IsCreation(change) && maybe_deletions_->FindLastDeletion(change.key) > change.head.seen_revision;
+  }
+
+  [[nodiscard]] bool IsHistoryLost() const {
+    return maybe_deletions_ != nullptr && maybe_deletions_->is_compacted();
+  }
+
+  // Counts the changes that were written at `revision`. A deletion can still fall between the check of the history and the
+  // commit. Such a key is deleted again, unless it has been written since.
+  Fault VerifyWritten(std::span<const KeyChange> changes, int64_t revision) {
+    for (const KeyChange& change : changes) ++result_->written[change.head.kind];
+    if (maybe_deletions_ == nullptr) return {};
+    RetryPolicy policy = MakeOutagePolicy();
+    int code = client_->Retry(&policy, [&] { return maybe_deletions_->CatchUp(revision, revision); });
+    if (code != kOk) return ExplainFailure(code, changes.front());
+    for (const KeyChange& change : changes) {
+      if (!WasDeleted(change) || maybe_deletions_->FindLastDeletion(change.key) > revision) continue;
+      const KeyChange removal = {{.mod_revision = revision, .kind = KeyChange::kDelete}, change.key, ""};
+      etcdserverpb::TxnResponse ignored;
+      code = CallThroughOutage(client_, kTxn, MakeGuardedTxn({&removal, 1}), &ignored);
+      if (code != kOk) return ExplainFailure(code, change);
+      --result_->written[change.head.kind];
+      ReportConflict(change);
+    }
     return {};
   }
 
@@ -134,14 +202,18 @@ class ChangeWriter {
                                    ? found.kvs().empty()
                                    : !found.kvs().empty() && found.kvs(0).value() == change.value &&
                                          found.kvs(0).lease() == change.head.lease;
-    if (is_as_planned) {
+    if (is_as_planned && !WasDeleted(change)) {
       ++result_->written[change.head.kind];
     } else {
-      ++result_->conflicts;
-      result_->unwritten_keys.insert(change.key);
-      ReportKey(change, "was left alone, because another client changed it after the preview");
+      ReportConflict(change);
     }
     return {};
+  }
+
+  void ReportConflict(const KeyChange& change) {
+    ++result_->conflicts;
+    result_->unwritten_keys.insert(change.key);
+    ReportKey(change, "was left alone, because another client changed it after the preview");
   }
 
   void ReportKey(const KeyChange& change, const char* text) {
@@ -151,6 +223,11 @@ class ChangeWriter {
 
   [[nodiscard]] Fault ExplainFailure(int code, const KeyChange& change) const {
     if (code == kInterrupted) return {code, "interrupted"};
+    if (IsHistoryLost()) {
+      return {kError,
+              "the history since the preview has been compacted, so the rewind cannot tell which keys other "
+              "clients have deleted meanwhile"};
+    }
     Fault fault = {code,
                    "cannot write " + QuoteForTerminal(change.key) + ": " + client_->ErrorWithSilentMembers()};
     if (client_->status().detail() == KW_DETAIL_NO_SPACE) {
@@ -162,6 +239,7 @@ class ChangeWriter {
 
   Client* const client_;
   const bool detaches_leases_;
+  DeletionWatch* const maybe_deletions_;
   RewindResult* const result_;
   const uint64_t total_count_;
   uint64_t written_count_ = 0;
@@ -172,18 +250,19 @@ class ChangeWriter {
 
 }  // namespace
 
-Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, RewindResult* result) {
+Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases,
+                   DeletionWatch* deletions, RewindResult* result) {
   const ChangeCounts& counts = changes.counts();
   ChangeWriter writer(client,
                       counts[KeyChange::kCreate] + counts[KeyChange::kChange] + counts[KeyChange::kDelete],
-                      detaches_leases, result);
+                      detaches_leases, counts[KeyChange::kCreate] == 0 ? nullptr : deletions, result);
   const Interrupts interrupts;
   client->WakeAt(interrupts.descriptor());
   Fault fault;
   for (const bool frees_space : {true, false}) {
     if (fault.code != kOk) break;
     fault = changes.ForEach([&](KeyChange change) {
-      const bool is_due = change.head.kind != KeyChange::kSkip && change.head.frees_space == frees_space;
+      const bool is_due = change.head.kind < KeyChange::kSkip && change.head.frees_space == frees_space;
       return is_due ? writer.Add(std::move(change)) : Fault{};
     });
     if (fault.code == kOk) fault = writer.Flush();

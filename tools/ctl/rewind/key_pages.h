@@ -10,11 +10,15 @@
 
 namespace keyway::ctl {
 
-// Makes a repeatable call, and waits out an election or a restart.
+// Returns the policy for a repeatable call that waits out an election or a restart.
+inline RetryPolicy MakeOutagePolicy() {
+  return RetryPolicy::Persistent(std::chrono::steady_clock::now() + std::chrono::seconds(30));
+}
+
 template <typename Request, typename Response>
 int CallThroughOutage(Client* client, const Method<Request, Response>& method, const Request& request,
                       Response* response) {
-  RetryPolicy policy = RetryPolicy::Persistent(std::chrono::steady_clock::now() + std::chrono::seconds(30));
+  RetryPolicy policy = MakeOutagePolicy();
   return client->Call(method, request, response, &policy);
 }
 
@@ -33,6 +37,8 @@ class KeyPages {
 
   // Sets `out` to the next key, or clears it at the end. After a fault, the client has the status.
   Fault ReadNext(mvccpb::KeyValue* out);
+  // Returns the store's revision when the last key, and the gap before it, were read.
+  [[nodiscard]] int64_t page_revision() const { return page_.header().revision(); }
 
  private:
   Fault ReadPage();

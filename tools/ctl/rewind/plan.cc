@@ -20,7 +20,7 @@ class RewindPlanner {
 
   // Plans for the key that has `rest` after its prefix. One of the two versions may be null.
   Fault PlanKey(std::string_view rest, const mvccpb::KeyValue* maybe_earlier,
-                const mvccpb::KeyValue* maybe_current) {
+                const mvccpb::KeyValue* maybe_current, int64_t seen_revision) {
     if (!scope_.selection.Contains(scope_.prefix, rest)) return {};
     for (const std::string& name : scope_.selection.kubernetes_namespaces) {
       if (rest == "namespaces/" + name) plan_->found_namespaces.insert(name);
@@ -35,14 +35,20 @@ class RewindPlanner {
       ++plan_->kept_keys;
       return {};
     }
+    change.head.seen_revision = seen_revision;
     if (maybe_current != nullptr) change.head.mod_revision = maybe_current->mod_revision();
     if (maybe_earlier != nullptr) return PlanWrite(*maybe_earlier, maybe_current, std::move(change));
-    change.head.kind = KeyChange::kDelete;
+    change.head.kind = HasLease(maybe_current) ? KeyChange::kLeased : KeyChange::kDelete;
     change.head.frees_space = true;
     return scope_.is_missing_only ? Fault{} : plan_->changes.Add(change);
   }
 
  private:
+  // The lease's holder relies on such a key, for example as a lock, and is not notified if the key changes.
+  static bool HasLease(const mvccpb::KeyValue* maybe_current) {
+    return maybe_current != nullptr && maybe_current->lease() != 0;
+  }
+
   // The current key's revisions can prove that the backup would undo a write from before the requested time.
   [[nodiscard]] bool IsNewerThanBackup(const mvccpb::KeyValue* maybe_earlier,
                                        const mvccpb::KeyValue& current) const {
@@ -61,6 +67,10 @@ class RewindPlanner {
     };
     KeyChange::Head& head = change.head;
     if (!is_in_place(earlier.lease())) {
+      if (HasLease(maybe_current)) {
+        head.kind = KeyChange::kLeased;
+        return plan_->changes.Add(change);
+      }
       if (Fault fault = CheckLeaseEnded(earlier.lease(), &head.has_lost_lease); fault.code != kOk)
         return fault;
     }
@@ -124,7 +134,7 @@ Fault PlanRewind(Client* client, const RewindScope& scope, const KeyReader& read
       has_current = current_rest <= earlier_rest;
     }
     fault = planner.PlanKey(has_earlier ? earlier_rest : current_rest, has_earlier ? &earlier : nullptr,
-                            has_current ? &current : nullptr);
+                            has_current ? &current : nullptr, pages.page_revision());
     if (fault.code == kOk && has_earlier) fault = read_earlier(&earlier);
     if (fault.code == kOk && has_current) fault = pages.ReadNext(&current);
     progress.Report("comparing", ++compared_count);

@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <thread>
@@ -35,7 +36,7 @@ namespace {
 
 constexpr uint64_t kPreviewKeysMax = 50;  // For each kind of change.
 constexpr std::array<const char*, KeyChange::kKindCount> kChangeVerbs = {"create", "change", "delete",
-                                                                         "skip"};
+                                                                         "skip", "skip"};
 // Kubernetes' garbage collector acts on a new object within this time.
 constexpr std::chrono::seconds kKubernetesSettleTime(3);
 
@@ -91,6 +92,11 @@ Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
     return {kBadArguments, "--to-prefix " + Quoted(scope.to_prefix) + " contains " + Quoted(scope.prefix) +
                                ", so the copy would replace the original keys. Choose another prefix"};
   }
+  if (scope.prefix.ends_with('/') && !scope.to_prefix.ends_with('/') && !scope.is_missing_only) {
+    return {kBadArguments, "the prefix ends with a slash, but --to-prefix does not, so the rewind would delete "
+                           "all other keys that start with " +
+                               Quoted(scope.to_prefix) + ". Add the slash, or add --missing-only"};
+  }
   return {};
 }
 
@@ -124,11 +130,11 @@ class Rewinder {
     std::fprintf(client_.context().flags.is_json() ? stderr : stdout, "%s\n", line.c_str());
   }
 
-  Fault ReadHeader() {
+  Fault ReadHeader(RetryPolicy policy) {
     etcdserverpb::RangeRequest request = MakePrefixRange(flags_.scope.to_prefix);
     request.set_count_only(true);
     etcdserverpb::RangeResponse now;
-    if (const int code = client_.Call(kRange, request, &now); code != kOk) {
+    if (const int code = client_.Call(kRange, request, &now, &policy); code != kOk) {
       if (IsClosedPrefixRefusal(client_.status())) {
         return {code, "cannot rewind " + NamePrefix(flags_.scope.to_prefix) + ": " + client_.status().text};
       }
@@ -147,8 +153,11 @@ class Rewinder {
       if (fault.code != kOk) return fault;
     }
     // Backups have no permissions of their own, so this also checks that the caller may read the destination.
-    if (Fault fault = ReadHeader(); fault.code != kOk) return fault;
+    if (Fault fault = ReadHeader(RetryPolicy::Repeatable()); fault.code != kOk) return fault;
     flags_.scope.closed_prefixes = ReadPrefixRules(&client_);
+    deletions_.emplace(&client_, flags_.scope.to_prefix, header_.revision());
+    // An early start protects the watch from compactions. If it fails, the writer tries again and reports the error.
+    if (!flags_.is_dry_run && client_.Connect() == kOk) deletions_->CatchUp(header_.revision());
 
     if (!flags_.history.empty()) return PlanFromBackups(past);
     // After a restore, the store can have the same revision as a named file, with other data.
@@ -167,8 +176,10 @@ class Rewinder {
       Fault fault = PlanRewind(
           &client_, flags_.scope, [&](mvccpb::KeyValue* out) { return pages.ReadNext(out); }, &plan_);
       revision_ = past.revision;
-      if (fault.code == kOk && !past.doubt.empty())
-        std::fprintf(stderr, "Warning: %s.\n", past.doubt.c_str());
+      if (fault.code == kOk && !past.doubt.empty()) {
+        return {kError, past.doubt + ". To use that revision anyway, replace --time with --revision " +
+                            std::to_string(past.revision)};
+      }
       const uint32_t detail = fault.code == kOk ? uint32_t{KW_DETAIL_NONE} : client_.status().detail();
       if (detail != KW_DETAIL_COMPACTED && detail != KW_DETAIL_FUTURE_REVISION) return fault;
       reason = "revision " + std::to_string(past.revision) +
@@ -263,6 +274,22 @@ class Rewinder {
            flags_.scope.to_prefix.starts_with("/registry/");
   }
 
+  [[nodiscard]] std::string FormatChange(const KeyChange& change) const {
+    std::string verb = kChangeVerbs[change.head.kind];
+    verb.resize(8, ' ');
+    return "  " + verb + (client_.context().flags.hex ? HexBytes(change.key) : QuoteForTerminal(change.key)) +
+           (change.head.has_lost_lease ? " (its lease has ended)" : "") +
+           (change.head.kind == KeyChange::kLeased ? " (it has a live lease)" : "");
+  }
+
+  [[nodiscard]] Fault PrintLeasedKeys() const {
+    if (plan_.changes.counts()[KeyChange::kLeased] == 0) return {};
+    return plan_.changes.ForEach([&](const KeyChange& change) {
+      if (change.head.kind == KeyChange::kLeased) Say(FormatChange(change));
+      return Fault{};
+    });
+  }
+
   [[nodiscard]] Fault PrintPreview() const {
     const RewindScope& scope = flags_.scope;
     Say("Rewind " + NamePrefix(scope.prefix) + " to revision " + std::to_string(revision_) +
@@ -271,15 +298,15 @@ class Rewinder {
         (scope.to_prefix == scope.prefix ? ":" : ", writing to " + NamePrefix(scope.to_prefix) + ":"));
     ChangeCounts seen = {};
     uint64_t hidden = 0;
-    Fault fault = plan_.changes.ForEach([&](const KeyChange& change) {
-      std::string verb = kChangeVerbs[change.head.kind];
-      verb.resize(8, ' ');
+    // These keys are all listed, so they come first and cannot push the changes off the screen.
+    Fault fault = PrintLeasedKeys();
+    if (fault.code != kOk) return fault;
+    fault = plan_.changes.ForEach([&](const KeyChange& change) {
+      if (change.head.kind == KeyChange::kLeased) return Fault{};
       if (++seen[change.head.kind] > kPreviewKeysMax && !flags_.is_dry_run) {
         ++hidden;
       } else {
-        Say("  " + verb +
-            (client_.context().flags.hex ? HexBytes(change.key) : QuoteForTerminal(change.key)) +
-            (change.head.has_lost_lease ? " (its lease has ended)" : ""));
+        Say(FormatChange(change));
       }
       return Fault{};
     });
@@ -288,6 +315,10 @@ class Rewinder {
     Say(std::to_string(seen[KeyChange::kCreate]) + " to create, " + std::to_string(seen[KeyChange::kChange]) +
         " to change, " + std::to_string(seen[KeyChange::kDelete]) + " to delete, " +
         std::to_string(plan_.unchanged_keys) + " unchanged.");
+    if (const uint64_t count = plan_.changes.counts()[KeyChange::kLeased]; count != 0) {
+      Say(CountKeys(count) +
+          " with a live lease will be skipped. A running client may rely on such a key, as on a lock.");
+    }
     if (plan_.lost_leases != 0) {
       Say(CountKeys(plan_.lost_leases) + " whose lease has ended will be " +
           (scope.detaches_leases
@@ -301,9 +332,6 @@ class Rewinder {
     for (const std::string& prefix : plan_.closed_prefixes) {
       Say("The closed prefix " + QuoteForTerminal(prefix) +
           " will be left alone. If it has moved, rewind it in its new cluster.");
-    }
-    if (scope.prefix.ends_with('/') && !scope.to_prefix.ends_with('/')) {
-      Say("Warning: the prefix ends with a slash, but --to-prefix does not.");
     }
     if (plan_.earlier_keys == 0 && plan_.kept_keys == 0 && plan_.closed_prefixes.empty()) {
       Say(std::string("Warning: at that revision, no key had this prefix") +
@@ -334,9 +362,13 @@ class Rewinder {
 
   Fault Write() {
     // The guards admit only keys that are unchanged since the plan, so this revision has every value that is replaced.
-    Fault fault = ReadHeader();
+    Fault fault = ReadHeader(MakeOutagePolicy());
     if (fault.code != kOk) return fault;
-    fault = WriteChanges(&client_, plan_.changes, flags_.scope.detaches_leases, &result_);
+    fault = WriteChanges(&client_, plan_.changes, flags_.scope.detaches_leases, &*deletions_, &result_);
+    if (const uint64_t count = plan_.changes.counts()[KeyChange::kLeased]; count != 0 && fault.code == kOk) {
+      Say("Skipped " + CountKeys(count) + " with a live lease:");
+      fault = PrintLeasedKeys();
+    }
     const ChangeCounts& written = result_.written;
     Say("Created " + std::to_string(written[KeyChange::kCreate]) + ", changed " +
         std::to_string(written[KeyChange::kChange]) + " and deleted " +
@@ -400,6 +432,7 @@ class Rewinder {
                {"written", to_json(result_.written)},
                {"unchanged", plan_.unchanged_keys},
                {"ended_leases", plan_.lost_leases + result_.ended_leases},
+               {"live_leases", plan_.changes.counts()[KeyChange::kLeased]},
                {"closed_prefixes", closed.size()},
                {"conflicts", result_.conflicts},
                {"vanished", result_.vanished}});
@@ -411,6 +444,7 @@ class Rewinder {
   int64_t revision_ = 0;
   bool is_from_backups_ = false;
   etcdserverpb::ResponseHeader header_;  // The cluster before the rewind.
+  std::optional<DeletionWatch> deletions_;
   RewindPlan plan_;
   RewindResult result_;
 };
@@ -440,7 +474,8 @@ void AddRewindCommand(Command* root, const Context* context) {
       "rewind is not\n"
       "atomic, and can be repeated after an interruption. A key that another client changes after the "
       "preview is left\n"
-      "alone and reported, and the exit code is then 1.");
+      "alone and reported, and the exit code is then 1. A key that has a live lease, such as a lock, is\n"
+      "skipped and reported.");
   command->Add("time", &flags->time, "Rewind to this time. " + std::string(kTimeHelp))
       ->Add("revision", &flags->revision, "Rewind to this revision.")
       ->Add("history", &flags->history,

@@ -125,7 +125,7 @@ export const putKey = (key, value, expected) =>
 
 /**
  * Returns false if the key no longer has this version.
- * @param {Version} expected
+ * @param {Pick<Version, "key" | "modRevision">} expected
  */
 export const deleteKey = ({ key, modRevision }) =>
   writeIf(

@@ -20,12 +20,12 @@ export const PREVIEWED_KEYS = 8;
  * @param {Uint8Array[]} keys
  * @param {number} count The number of all keys.
  */
-export const renderPreview = (keys, count) =>
+export const renderPreview = (keys, count, shownMax = PREVIEWED_KEYS) =>
   h(
     "ul",
     { class: "preview" },
-    keys.slice(0, PREVIEWED_KEYS).map((key) => h("li", {}, renderName(key))),
-    count > PREVIEWED_KEYS && h("li", { class: "muted" }, `and ${formatCount(count - PREVIEWED_KEYS)} more`),
+    keys.slice(0, shownMax).map((key) => h("li", {}, renderName(key))),
+    count > shownMax && h("li", { class: "muted" }, `and ${formatCount(count - shownMax)} more`),
   );
 
 /** @param {Version} version */

@@ -237,12 +237,13 @@ export class HistoryView {
 
   /** @param {Version} version */
   async #confirmRestore(version) {
-    const current = this.#versions[0]?.number ? this.#versions[0] : null;
-    const effect = current ? "It keeps its current lease." : "It is created again, without a lease.";
+    const latest = this.#versions.at(0);
+    const current = latest?.number ? latest : null;
+    const effect = current ? "" : " It is created again, without a lease.";
     await confirmAction({
       title: `Restore revision ${version.modRevision}?`,
       body: [
-        h("p", {}, "The key ", renderName(this.#key), ` gets this value as a new version. ${effect}`),
+        h("p", {}, "The key ", renderName(this.#key), ` gets this value as a new version.${effect}`),
         await renderDiff(this.#key, current?.value ?? EMPTY, version.value, "Changes to the current value"),
       ],
       action: "Restore",
@@ -251,7 +252,13 @@ export class HistoryView {
         if (current && (await describeVersion(current)).isKubernetes) {
           throw new Error("the key now holds a Kubernetes object, which only the API server may change");
         }
-        if (await putKey(this.#key, version.value, current))
+        if (current?.lease) {
+          throw new Error(
+            "the key has a live lease, so its holder may rely on it, as on a lock. Nothing was written",
+          );
+        }
+        // The transaction cannot notice that a missing key was written and deleted again, but the live list does.
+        if (this.#versions.at(0) === latest && (await putKey(this.#key, version.value, current)))
           return `Restored revision ${version.modRevision}`;
         throw new Error(
           "the key has changed since this dialog opened, so nothing was written. Review its history again",

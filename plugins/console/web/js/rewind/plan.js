@@ -1,18 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 // Compares a prefix with its earlier state, and writes the differences back with guarded transactions.
 import { Code, hasCode, write } from "../api/http.js";
-import { encodeRange, localWrites, readKey, readRange } from "../api/keys.js";
+import { deleteKey, encodeRange, localWrites, readKey, readRange } from "../api/keys.js";
 import { toPrefixRange } from "../api/session.js";
 import { readLease } from "../leases/lease.js";
 import { concatBytes, toBase64, toLatin1 } from "../lib/bytes.js";
 import { mapConcurrently } from "../lib/tasks.js";
+import { DeletionWatch } from "./deletions.js";
 import { chooseAction, isSame } from "./rules.js";
 
 /** @import { Version } from "../api/keys.js" */
 /** @import { TxnResponse } from "../api/messages.js" */
 /** @typedef {{key: Uint8Array, earlier?: Version, current?: Version}} Step A missing version means an absent key. */
-/** @typedef {{steps: Step[], expired: Step[]}} Plan `expired` has the keys whose earlier lease has ended. */
-/** @typedef {{previousRevision: bigint, conflicts: Step[], expired: Step[], vanished: Step[]}} Outcome */
+/**
+ * @typedef {object} Plan
+ * @property {Step[]} steps
+ * @property {Step[]} expired The skipped keys whose earlier lease has ended.
+ * @property {Step[]} leased The skipped keys that have a lease now.
+ * @property {DeletionWatch | null} deletions It is null if the plan creates no key.
+ */
+/** @typedef {{previousRevision: bigint, conflicts: Step[], expired: Step[], leased: Step[], vanished: Step[]}} Outcome */
 
 const PAGE_KEYS = 200;
 const KEYS_MAX = 10_000;
@@ -39,7 +46,7 @@ async function readPrefix(prefix, revision, signal) {
     bytes += page.versions.reduce((sum, { value }) => sum + value.length, 0);
     if (page.count > KEYS_MAX || bytes > BYTES_MAX) throw new TooLargeError();
     for (const version of page.versions) versions.set(toLatin1(version.key), version);
-    if (page.count <= page.versions.length) return versions;
+    if (page.count <= page.versions.length) return { versions, revision };
     start = concatBytes([page.versions[page.versions.length - 1].key, Uint8Array.of(0)]);
   }
 }
@@ -52,7 +59,7 @@ async function readPrefix(prefix, revision, signal) {
  * @returns {Promise<Plan>}
  */
 export async function planRewind(prefix, revision, isMissingOnly, signal) {
-  const [earlier, current] = [
+  const [{ versions: earlier }, { versions: current, revision: previewRevision }] = [
     await readPrefix(prefix, revision, signal),
     await readPrefix(prefix, 0n, signal),
   ];
@@ -66,15 +73,30 @@ export async function planRewind(prefix, revision, isMissingOnly, signal) {
   /** @param {string[]} actions */
   const select = (...actions) =>
     steps.filter((step) => actions.includes(chooseAction(step, isMissingOnly, ended)));
-  return { steps: select("create", "change", "shrink", "delete"), expired: select("skip") };
+  return {
+    steps: select("create", "change", "shrink", "delete"),
+    expired: select("skip").filter((step) => !step.current?.lease),
+    leased: select("skip").filter((step) => step.current?.lease),
+    deletions: select("create").length > 0 ? new DeletionWatch(prefix, previewRevision, signal) : null,
+  };
 }
+
+/**
+ * Returns the revision at which another client deleted a key that the step creates, or 0.
+ * @param {Step} step
+ * @param {DeletionWatch | null} deletions
+ */
+const findDeletion = ({ key, current }, deletions) => (current ? 0n : (deletions?.findLastDeletion(key) ?? 0n));
 
 /**
  * Writes nothing if one of the keys has changed, or one of the leases has ended, since the plan was made.
  * @param {Step[]} steps
- * @returns {Promise<"written" | "changed" | "expired">}
+ * @param {DeletionWatch | null} deletions
+ * @returns {Promise<bigint | "changed" | "expired">} The revision of the write, or the reason why there was none.
  */
-async function writeSteps(steps) {
+async function writeSteps(steps, deletions) {
+  await deletions?.catchUp(0n);
+  if (steps.some((step) => findDeletion(step, deletions))) return "changed";
   const compare = steps.map(({ key, current }) => ({
     key: toBase64(key),
     target: "MOD",
@@ -88,10 +110,28 @@ async function writeSteps(steps) {
   );
   try {
     const response = /** @type {TxnResponse} */ (await write("kv/txn", { compare, success }));
-    return response.succeeded ? "written" : "changed";
+    return response.succeeded ? BigInt(response.header?.revision ?? 0) : "changed";
   } catch (error) {
     if (hasCode(error, Code.NOT_FOUND)) return "expired";
     throw error;
+  }
+}
+
+/**
+ * A deletion can fall between the check and the commit. This deletes such keys again, unless they have been written since.
+ * @param {Step[]} steps
+ * @param {bigint} revision The revision at which the steps were written.
+ * @param {DeletionWatch | null} deletions
+ * @param {Outcome} outcome
+ */
+async function takeBackLateCreations(steps, revision, deletions, outcome) {
+  if (steps.every((step) => step.current)) return;
+  await deletions?.catchUp(revision);
+  for (const step of steps) {
+    const deletion = findDeletion(step, deletions);
+    if (deletion === 0n || deletion > revision) continue;
+    await deleteKey({ key: step.key, modRevision: revision });
+    outcome.conflicts.push(step);
   }
 }
 
@@ -110,20 +150,25 @@ function countNextBatch(steps) {
  * Writes the first `count` steps. A batch that fails is halved, so that one conflict costs only a few transactions.
  * @param {Step[]} pending
  * @param {number} count
+ * @param {DeletionWatch | null} deletions
  * @param {Outcome} outcome
  */
-async function applyBatch(pending, count, outcome) {
-  const result = await writeSteps(pending.slice(0, count));
-  if (result !== "written" && count > 1) {
+async function applyBatch(pending, count, deletions, outcome) {
+  const steps = pending.slice(0, count);
+  const result = await writeSteps(steps, deletions);
+  if (typeof result === "bigint") {
+    await takeBackLateCreations(steps, result, deletions, outcome);
+  } else if (count > 1) {
     const half = count >> 1;
-    await applyBatch(pending, half, outcome);
-    await applyBatch(pending, count - half, outcome);
+    await applyBatch(pending, half, deletions, outcome);
+    await applyBatch(pending, count - half, deletions, outcome);
     return;
   }
   const [step] = pending;
   if (result === "expired") outcome.expired.push(step);
   // A key that is already as planned was written by an attempt whose response was lost, or by another rewind.
-  if (result === "changed" && !isSame(step.earlier, (await readKey(step.key)).version ?? undefined))
+  const isAsPlanned = async () => isSame(step.earlier, (await readKey(step.key)).version ?? undefined);
+  if (result === "changed" && (findDeletion(step, deletions) || !(await isAsPlanned())))
     outcome.conflicts.push(step);
   pending.splice(0, count);
 }
@@ -131,14 +176,15 @@ async function applyBatch(pending, count, outcome) {
 /**
  * Removes each step from `pending` once it is done, so that a second call continues after an error.
  * @param {Step[]} pending
+ * @param {DeletionWatch | null} deletions
  * @param {Outcome} outcome
  * @param {() => void} onProgress
  */
-export async function applySteps(pending, outcome, onProgress) {
+export async function applySteps(pending, deletions, outcome, onProgress) {
   while (pending.length > 0) {
     // The guards admit only keys that are unchanged since the plan, so this revision has every value that is replaced.
     outcome.previousRevision ||= (await readKey(pending[0].key)).revision;
-    await applyBatch(pending, countNextBatch(pending), outcome);
+    await applyBatch(pending, countNextBatch(pending), deletions, outcome);
     localWrites.dispatchEvent(new Event("write"));
     onProgress();
   }

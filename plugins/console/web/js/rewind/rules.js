@@ -20,6 +20,8 @@ export const isSame = (left, right) =>
  */
 export function chooseAction({ earlier, current }, isMissingOnly, endedLeases) {
   if ((isMissingOnly && current) || isSame(earlier, current)) return "keep";
+  // The lease's holder relies on such a key, for example as a lock.
+  if (current?.lease) return "skip";
   if (!earlier) return "delete";
   if (endedLeases.has(earlier.lease)) return isSame({ ...earlier, lease: 0n }, current) ? "keep" : "skip";
   if (!current) return "create";

@@ -10,6 +10,7 @@ import { renderEntryLink } from "../keys/links.js";
 import { formatCount, formatDateTime, formatPlural, isUniqueLocalTime } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
 import { quoteForShell } from "../lib/shell.js";
+import { createSignalSequence } from "../lib/tasks.js";
 import { escapeName } from "../lib/text.js";
 import { confirmAction } from "../ui/confirm.js";
 import { h, renderName, setChildren } from "../ui/dom.js";
@@ -99,12 +100,12 @@ function renderForm({ prefix, revision, timeMs, isMissingOnly }) {
 /**
  * Resolves with null if nothing was attempted.
  * @param {Target} target
- * @param {Step[]} steps
+ * @param {Plan} plan
  */
-async function confirmRewind({ prefix, revision }, steps) {
+async function confirmRewind({ prefix, revision }, { steps, leased, deletions }) {
   const pending = orderWrites(steps);
   /** @type {Outcome} */
-  const outcome = { previousRevision: 0n, conflicts: [], expired: [], vanished: [] };
+  const outcome = { previousRevision: 0n, conflicts: [], expired: [], leased, vanished: [] };
   const progress = h("p", { class: "muted", role: "status" });
   const isHarmless = steps.every((step) => classify(step) === CREATE);
   const showProgress = () => {
@@ -121,7 +122,7 @@ async function confirmRewind({ prefix, revision }, steps) {
     action: `Rewind ${formatPlural(steps.length, "key")}`,
     isHarmless,
     async run() {
-      await applySteps(pending, outcome, showProgress);
+      await applySteps(pending, deletions, outcome, showProgress);
       outcome.vanished = await findVanished(prefix, steps, outcome);
       const count = steps.length - outcome.conflicts.length - outcome.expired.length;
       return `Rewound ${formatPlural(count, "key")}`;
@@ -142,6 +143,7 @@ const renderSkipped = (text, steps) =>
     renderPreview(
       steps.map(({ key }) => key),
       steps.length,
+      Infinity,
     ),
   );
 
@@ -149,7 +151,7 @@ const renderSkipped = (text, steps) =>
  * @param {Uint8Array} prefix
  * @param {Outcome} outcome
  */
-const renderOutcome = (prefix, { previousRevision, conflicts, expired, vanished }) => [
+const renderOutcome = (prefix, { previousRevision, conflicts, expired, leased, vanished }) => [
   renderNotice(
     "neutral",
     `The state before this rewind is revision ${previousRevision}. `,
@@ -161,6 +163,7 @@ const renderOutcome = (prefix, { previousRevision, conflicts, expired, vanished 
   ),
   renderSkipped("These keys changed after the preview, and were left alone:", conflicts),
   renderSkipped("These keys were skipped, because their lease ended after the preview:", expired),
+  renderSkipped("These keys were skipped, because they have a live lease:", leased),
   renderSkipped("These keys were restored, but have been deleted again:", vanished),
 ];
 
@@ -181,15 +184,19 @@ async function hasKubernetesObjects(steps) {
  * @param {(outcome: Outcome) => void} onApplied
  * @returns {Promise<import("../ui/dom.js").Child>}
  */
-async function renderPlan(target, { steps, expired }, onApplied) {
-  const skipped = renderSkipped("These keys are left out, because their lease has ended:", expired);
+async function renderPlan(target, plan, onApplied) {
+  const { steps, expired, leased } = plan;
+  const skipped = [
+    renderSkipped("These keys are left out, because a client holds them with a live lease:", leased),
+    renderSkipped("These keys are left out, because their lease has ended:", expired),
+  ];
   if (steps.length === 0) {
     const explanation = `No key needs to change to match revision ${target.revision}.`;
     return [skipped, h("div", { class: "card" }, renderEmpty("check", "Nothing to rewind", explanation))];
   }
   const isKubernetes = await hasKubernetesObjects(steps);
   const rewind = async () => {
-    const outcome = await confirmRewind(target, steps);
+    const outcome = await confirmRewind(target, plan);
     if (outcome) onApplied(outcome);
   };
   const rows = steps.slice(0, SHOWN_STEPS_MAX).map((step) => {
@@ -237,17 +244,19 @@ async function loadPreview(target, signal, onApplied) {
     const oldest = found.oldestMs ? ` The oldest known time is ${formatDateTime(found.oldestMs)}.` : "";
     return renderNotice("warn", `The members know no revision at this time.${oldest} `, fromBackups);
   }
+  if (found?.isExact === false) {
+    const missing = target.isMissingOnly ? "1" : undefined;
+    const href = formatRoute("keys", { prefix: target.prefix, tab: "rewind", rev: found.revision, missing });
+    return renderNotice(
+      "warn",
+      `The exact revision at this time is unknown. Revision ${found.revision} may lack changes that were made after ${formatDateTime(found.untilMs)}. `,
+      h("a", { href }, "Preview that revision"),
+    );
+  }
   const resolved = { ...target, revision: found?.revision ?? target.revision };
   try {
     const plan = await planRewind(resolved.prefix, resolved.revision, resolved.isMissingOnly, signal);
-    return [
-      found?.isExact === false &&
-        renderNotice(
-          "warn",
-          `Changes after ${formatDateTime(found.untilMs)} may be missing from this state.`,
-        ),
-      await renderPlan(resolved, plan, onApplied),
-    ];
+    return await renderPlan(resolved, plan, onApplied);
   } catch (error) {
     if (error instanceof TooLargeError)
       return renderNotice(
@@ -279,11 +288,13 @@ export function showRewind(container, prefix, route, signal) {
   };
   const [outcome, preview] = [h("div", { class: "stack" }), h("div", { class: "stack" })];
   container.append(renderForm(target), outcome, preview);
+  const nextSignal = createSignalSequence(signal);
   /** @param {Outcome} [applied] */
   const load = (applied) => {
     if (applied) setChildren(outcome, renderOutcome(prefix, applied));
     preview.replaceChildren();
-    void loadInto(preview, signal, () => loadPreview(target, signal, load));
+    const previewSignal = nextSignal();
+    void loadInto(preview, previewSignal, () => loadPreview(target, previewSignal, load));
   };
   if (target.revision || target.timeMs) load();
   else preview.append(renderEmpty("leases", "Choose a time or a revision", "The preview changes nothing."));
