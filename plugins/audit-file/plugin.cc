@@ -207,7 +207,7 @@ constexpr kw_config_field kFields[] = {
     {"file_bytes", "bytes(4KiB..1TiB)", "64MiB", "Size at which audit.log is rotated."},
     {"files_kept", "int(0..10000)", "10", "Number of rotated files to keep. 0 keeps only audit.log."},
     {"syslog_socket", "path", "/dev/log", "Datagram socket of the syslog daemon."},
-    {"when_full", "enum(drop|wait)", "drop",
+    {"when_full", "enum(drop|wait)", "wait",
      "Action when the audit log cannot be written: \"drop\" serves requests without auditing them, and "
      "\"wait\" refuses client requests until writing works again."},
 };

@@ -116,7 +116,8 @@ def test_full_disk_of_an_audit_log_blocks_clients_or_drops_lines_as_configured(w
     small = disk.Disk(node, mib=32)
     node.data_dir = data_dir
     try:
-        options = [f'when_full = "{when_full}"', f'dir = "{small.folder}/audit"', 'file_bytes = "256KiB"']
+        options = [f'dir = "{small.folder}/audit"', 'file_bytes = "256KiB"']
+        options += ['when_full = "drop"'] if when_full == "drop" else []  # The default is to wait.
         cluster.options["observers"] = audit(*options)
         cluster.start()
         small.fill()
