@@ -113,7 +113,7 @@ def report_ports(spec):
     text, config = configuration.read(spec.path(spec.dist.config))
     report("Listens on", ports.describe(spec, config))
     if "oci" in spec.dist.formats:
-        report("The image listens on", ports.describe_opened(spec, config, tomllib.loads(image.listen_everywhere(text))))
+        report("The image listens on", ports.describe_opened(spec, tomllib.loads(image.listen_everywhere(text))))
 
 
 def refuse_strangers(spec, target):

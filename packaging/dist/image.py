@@ -83,7 +83,10 @@ def add_etcd_commands(root, name):
 
 
 def listen_everywhere(text):
-    """The configuration with open ports: nobody outside of a container reaches its loopback."""
+    """The configuration with api-etcd's ports open: nobody outside of a container reaches its loopback.
+
+    Other plugins keep their addresses, because they may have neither TLS nor logins.
+    """
     for found in reversed(list(re.finditer(r"^[ \t]*((?:probe_)?listen)[ \t]*=", text, re.MULTILINE))):
         for line in re.finditer(r"$", text[found.start() :], re.MULTILINE):  # A list may have several.
             end = found.start() + line.start()
@@ -92,9 +95,15 @@ def listen_everywhere(text):
             except tomllib.TOMLDecodeError:
                 continue
             if (opened := open_ports(value)) != value:
-                text = f"{text[:found.start()]}{found[1]} = {json.dumps(opened)}{text[end:]}"
+                changed = f"{text[:found.start()]}{found[1]} = {json.dumps(opened)}{text[end:]}"
+                if list_etcd_apis(tomllib.loads(changed)) != list_etcd_apis(tomllib.loads(text)):
+                    text = changed
             break
     return text
+
+
+def list_etcd_apis(config: dict) -> list[dict]:
+    return [table for table in config.get("api", []) if table.get("plugin") == "api-etcd"]
 
 
 def open_ports(value):
@@ -112,8 +121,7 @@ def open_ports(value):
 
 def refuse_loopback(config):
     """`config`: with all defaults."""
-    tables = [table for section in config.values() if isinstance(section, list) for table in section]
-    for table, key in itertools.product(tables, ("listen", "probe_listen")):
+    for table, key in itertools.product(list_etcd_apis(config), ("listen", "probe_listen")):
         value = table.get(key, [])
         if open_ports(value) != value:
             raise Refused(

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 
 import configuration
+import image
 from configuration import Table
 from spec import Spec
 
@@ -57,11 +58,10 @@ def describe(spec: Spec, config: Table) -> list[str]:
     return [f"{address}: {owner}" for address, owner in list_listeners(spec, config)] or ["none"]
 
 
-def describe_opened(spec: Spec, shipped: Table, opened: Table) -> list[str]:
-    """Describes the listeners of the image, and marks those that the shipped configuration keeps on the loopback."""
-    before = list_listeners(spec, shipped)
-    warning = " (warning: moved from the loopback address, so other machines can reach it)"
+def describe_opened(spec: Spec, opened: Table) -> list[str]:
+    """Describes the listeners of the image, and marks those that stay on the loopback."""
+    note = " (reachable only inside the container)"
     return [
-        f"{address}: {owner}{'' if (address, owner) in before else warning}"
+        f"{address}: {owner}{note if image.LOOPBACK.match(address) else ''}"
         for address, owner in list_listeners(spec, opened)
     ] or ["none"]

@@ -196,9 +196,9 @@ def test_however_it_is_written_a_container_is_reached_from_outside(monkeypatch, 
     monkeypatch.syspath_prepend(paths.ROOT / "packaging/dist")
     import image
 
-    text = image.listen_everywhere(f'[[api]]\n{written}\nafter = "127.0.0.1"\n')
+    text = image.listen_everywhere(f'[[api]]\nplugin = "api-etcd"\n{written}\nafter = "127.0.0.1"\n')
 
-    assert tomllib.loads(text) == {"api": [{"listen": opened, "after": "127.0.0.1"}]}
+    assert tomllib.loads(text) == {"api": [{"plugin": "api-etcd", "listen": opened, "after": "127.0.0.1"}]}
 
 
 def test_an_image_that_nobody_would_reach_is_refused(built, tmp_path):

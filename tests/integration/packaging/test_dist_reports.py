@@ -53,16 +53,17 @@ def test_every_listener_is_named(more, transports, peer_port):
     assert sorted(found) == sorted(expected)
 
 
-def test_a_port_that_the_image_moves_from_the_loopback_has_a_warning():
+def test_the_image_opens_only_the_ports_of_api_etcd():
     import image
     import ports
 
-    configs = map(tomllib.loads, (CONFIG, image.listen_everywhere(CONFIG)))
+    shipped = CONFIG.replace("http_listen", "listen")
+    opened = tomllib.loads(image.listen_everywhere(shipped))
 
-    lines = ports.describe_opened(types.SimpleNamespace(schemas=SCHEMAS), *configs)
-
-    assert [line.partition(" (")[0] for line in lines if "warning" in line] == [
-        "0.0.0.0:7000: lines, option listen"
+    image.refuse_loopback(opened)
+    assert ports.describe_opened(types.SimpleNamespace(schemas=SCHEMAS), opened)[:2] == [
+        "http://0.0.0.0:2381: api-etcd, option listen",
+        "127.0.0.1:7000: lines, option listen (reachable only inside the container)",
     ]
 
 
