@@ -13,6 +13,7 @@
 #include <filesystem>
 #include <fstream>
 #include <sstream>
+#include <string_view>
 
 #include "flags.h"
 #include "subprocess.h"
@@ -65,6 +66,13 @@ std::string FindReasonForConfigFile() {
   return "";
 }
 
+// The image's own configuration serves every client in clear text, so it must not replace settings that forbid this.
+bool WouldDropSecuritySettings(const std::string& variables) {
+  const auto is_set = [&](std::string_view part) { return variables.find(part) != std::string::npos; };
+  return ReadImageFile(kImageConfig) == ReadImageFile(kImageConfigAsShipped) &&
+         (is_set("_CERT_") || is_set("_CA_FILE") || is_set("_AUTO_TLS"));
+}
+
 }  // namespace
 
 int RunEntryPoint(std::vector<std::string> arguments) {
@@ -72,6 +80,13 @@ int RunEntryPoint(std::vector<std::string> arguments) {
   std::string reason;
   if (arguments.empty()) {
     if (!variables.empty()) reason = FindReasonForConfigFile();
+    if (!reason.empty() && WouldDropSecuritySettings(variables)) {
+      std::fprintf(stderr,
+                   "cannot apply %s, because %s. That file has no TLS. Mount a configuration with the TLS "
+                   "options at that path, or remove the variables.\n",
+                   variables.c_str(), reason.c_str());
+      return 2;
+    }
     arguments = variables.empty() || !reason.empty()
                     ? std::vector<std::string>{"keywayd", "--config", kImageConfig}
                     : std::vector<std::string>{"etcd"};
