@@ -55,6 +55,7 @@ tls:
     rootClient: ""
 
 auth:
+  # Set it to false before you run `keywayctl auth disable`, or the members refuse their next start.
   enabled: true
   # The first password of the user root. Empty: a random password. Later changes of this value have no effect.
   rootPassword: ""
