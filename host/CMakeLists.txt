@@ -50,7 +50,8 @@ keyway_host_library(keyway_policy LIGHT FOLDER policy
           copy_guard.cc quota_usage.cc rule_requests.cc slow_leader.cc space_guard.cc transfer_backoff.cc
   LIBS keyway_api keyway_limits keyway_sdk keyway_text)
 keyway_host_library(keyway_live_options COLD FOLDER live
-  SOURCES edited_options.cc live_config.cc option_table.cc overlay.cc plugin_updates.cc settings_json.cc
+  SOURCES edited_options.cc issuer_settings.cc live_config.cc option_table.cc overlay.cc plugin_updates.cc
+          settings_json.cc
   LIBS keyway_start)
 keyway_host_library(keyway_admission FOLDER admission
   SOURCES delay_queues.cc gate.cc holders.cc key_accesses.cc policy_gate.cc ranking.cc request_cost.cc stand_in_requests.cc

@@ -244,7 +244,8 @@ int32_t PolicyGate::AskPolicy(const CheckPtr& check, const Users& users) {
 
 bool PolicyGate::AcceptAnswer(Check* check, int32_t code) {
   if (code == KW_OK) {
-    const bool has_lifetime = check->decision.lifetime_ns != policies_[check->policy].role.unset_lifetime_ns();
+    const bool has_lifetime =
+        check->decision.lifetime_ns != policies_[check->policy].role.unset_lifetime_ns();
     check->SelectNextQuestion();
     if (check->watch != nullptr && has_lifetime) {
       const uint64_t lifetime_ns =

@@ -45,12 +45,13 @@ class FakePolicy {
  private:
   static FakePolicy& From(kw_plugin* plugin) { return *reinterpret_cast<FakePolicy*>(plugin); }
 
-  static int32_t Authorize(kw_plugin* plugin, const kw_policy_query* query, kw_policy_decision* /*decision*/,
+  static int32_t Authorize(kw_plugin* plugin, const kw_policy_query* query, kw_policy_decision* decision,
                            kw_completion* completion, kw_error* error) {
     FakePolicy& self = From(plugin);
     const std::lock_guard lock(self.mutex_);
     const std::string& key = self.asked_keys_.emplace_back(ToView(query->accesses[0].key));
     const int32_t code = self.answers_.try_emplace(key, KW_OK).first->second;
+    if (key == "fleeting") decision->lifetime_ns = 0;
     if (code == KW_PENDING) self.pending_[key] = completion;
     if (code == KW_PERMISSION_DENIED) std::strcpy(error->text, "not your key");
     return code;
@@ -232,6 +233,21 @@ TEST_F(PolicyGateTest, AWatchIsPausedUntilThereIsADecision) {
 
   first_.SetAnswer("a", KW_OK);
   EXPECT_TRUE(AdvanceUntilWatchCall("resume 1"));
+}
+
+TEST_F(PolicyGateTest, ADecisionWithALifetimeOfZeroIsCheckedAgain) {
+  Role<kw_admission> role = first_.MakeRole();
+  role.abi_minor = KW_ABI_MINOR;
+  StartGate({{"first", role}});
+  gate_->SetUsers({.is_known = true});
+  OpenWatch("fleeting");
+
+  first_.SetAnswer("fleeting", KW_PERMISSION_DENIED);
+
+  EXPECT_TRUE(WaitUntil([&] {
+    clock_.Advance(100 * kMillisecondNs);
+    return watch_calls().back() == absl::StrCat("fail 1 with ", int32_t{KW_PERMISSION_DENIED});
+  }));
 }
 
 TEST_F(PolicyGateTest, AChangedPolicyEndsAnOpenWatch) {

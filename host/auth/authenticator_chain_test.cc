@@ -62,6 +62,7 @@ class ChainTest : public testing::Test, public Logger, public Clock {
   };
 
   static constexpr uint64_t kSecondNs = 1'000'000'000;
+  uint16_t abi_minor_ = 7;  // Of the authenticators that are added next.
 
   // The fixture is the clock of the login threads, so they must end before its destructor begins.
   void TearDown() override {
@@ -137,6 +138,7 @@ class ChainTest : public testing::Test, public Logger, public Clock {
     fake.plugin.self = &fake;
     fake.answer = std::move(answer);
     fake.role.plugin = &fake.plugin;
+    fake.role.abi_minor = abi_minor_;
     fake.role.table.caps = caps;
     fake.role.table.authenticate = [](kw_plugin* plugin, const kw_evidence* evidence, kw_principal* out,
                                       kw_completion* completion) {
@@ -419,6 +421,59 @@ TEST_F(ChainTest, ASessionFollowsTheCurrentRulesUntilItExpires) {
   EXPECT_EQ(attempts_.back().client.lifetime_ns, kSecondNs);
   AdvanceClock(kSecondNs);
   EXPECT_EQ(Use(session), "");
+}
+
+TEST_F(ChainTest, ALoginWithALifetimeOfZeroHasExpired) {
+  abi_minor_ = KW_ABI_MINOR;
+  AddDirectory(Granting({"dev"}, 0));
+
+  Attempt& login = Begin(KW_EVIDENCE_PASSWORD, "eve", "secret");
+
+  EXPECT_EQ(login.Wait(), KW_UNAUTHENTICATED);
+  EXPECT_TRUE(std::string_view(login.error.text).starts_with("expired:")) << login.error.text;
+}
+
+TEST_F(ChainTest, ALoginWithoutALifetimeLastsAnHour) {
+  abi_minor_ = KW_ABI_MINOR;
+  AddDirectory([](const kw_login&, kw_login_result* out) {
+    return out->groups->write(out->groups->self, ToSlice("dev"));
+  });
+
+  LogIn("eve");
+
+  EXPECT_EQ(attempts_.back().client.lifetime_ns, 3600 * kSecondNs);
+}
+
+TEST_F(ChainTest, ZeroStillSelectsTheDefaultInAPluginOfAnEarlierAbi) {
+  AddDirectory(Granting({"dev"}, 0));
+
+  LogIn("eve");
+
+  EXPECT_EQ(attempts_.back().client.lifetime_ns, 3600 * kSecondNs);
+}
+
+TEST_F(ChainTest, OnlyATokenWithoutALifetimeNeverExpires) {
+  abi_minor_ = KW_ABI_MINOR;
+  Add(kKnowsTokens, [](const kw_evidence& evidence, kw_principal* out, kw_completion* completion) {
+    if (ToView(evidence.primary) == "expired") out->lifetime_ns = 0;
+    return Accepting("eve")(evidence, out, completion);
+  });
+
+  EXPECT_EQ(Use("expired"), "");
+  EXPECT_EQ(Use("lasting"), "eve");
+  EXPECT_EQ(attempts_.back().client.lifetime_ns, 0U);
+}
+
+TEST_F(ChainTest, ASuspendedAuthenticatorAdmitsNeitherLoginsNorSessions) {
+  AddDirectory(Granting({"dev"}));
+  const std::string session = LogIn("eve");
+
+  chain_.SetOptions(&fakes_.back().role, options_, /*is_suspended=*/true);
+  EXPECT_EQ(Use(session), "");
+  EXPECT_EQ(Begin(KW_EVIDENCE_PASSWORD, "eve", "secret").Wait(), KW_UNAUTHENTICATED);
+
+  chain_.SetOptions(&fakes_.back().role, options_, /*is_suspended=*/false);
+  EXPECT_NE(Use(session), "");
 }
 
 TEST_F(ChainTest, ALowerLifetimeLimitEndsOlderSessions) {

@@ -14,6 +14,7 @@
 #include "host/common/machine_defaults.h"
 #include "host/common/restart_check.h"
 #include "host/live/edited_options.h"
+#include "host/live/issuer_settings.h"
 #include "host/live/overlay.h"
 #include "host/live/plugin_updates.h"
 #include "host/start/config_checks.h"
@@ -64,6 +65,16 @@ void LogChanges(const std::vector<OptionChange>& changes, const OptionTable& in_
     Log(logger, KW_LOG_DEBUG, "setting_in_force",
         {{"name", entry.Name()}, {"value", entry.LoggedValue()}, {"source", SourceName(entry.source)}});
   }
+}
+
+// Without one of its settings, an authenticator could admit identities that the setting revokes.
+void SuspendAuthenticatorsWithErrors(const OptionTable& in_force, PluginSet* plugins) {
+  std::map<size_t, bool> has_error_by_plugin;
+  for (const NamedOption& entry : in_force) {
+    if (entry.plugin && !entry.authority.empty()) has_error_by_plugin[*entry.plugin] |= !entry.error.empty();
+  }
+  for (const auto& [plugin, has_error] : has_error_by_plugin)
+    plugins->SuspendAuthenticator(plugin, has_error);
 }
 
 bool IsGeneratedByLauncher(const std::string& path) {
@@ -128,6 +139,12 @@ std::string LiveConfig::BindSetting(const std::string& name, const std::string& 
   return BindToAuthority(state_.own, name, value);
 }
 
+std::string LiveConfig::FindStoredName(const std::string& name, const core::ClusterSettings& current,
+                                       bool is_removal) const {
+  const std::lock_guard lock(mutex_);
+  return ChooseStoredName(state_.own, current, name, is_removal);
+}
+
 core::LiveOptions LiveConfig::PreviewOptions(const core::ClusterSettings& settings) const {
   const std::lock_guard lock(mutex_);
   return KernelOptionsOf(OverlaySettings(state_.own, settings));
@@ -155,7 +172,7 @@ void LiveConfig::ApplyRules(uint32_t kind, const std::map<std::string, std::stri
 core::LiveOptions LiveConfig::ApplySettings(const core::ClusterSettings& settings) {
   std::unique_lock lock(mutex_);
   ++view_version_;
-  state_.stored = settings;
+  state_.stored = RenameByIssuer(state_.own, settings);
   is_stale_ = true;
   const OptionTable wanted = ResolveOptions(state_);
   SetLogLevel(wanted);
@@ -222,7 +239,7 @@ std::optional<std::string> LiveConfig::Validate(const SettingCheck& check) const
   if (auto fault = FindSettingFault(state.own, check.current, check.name, check.value)) return fault;
   const std::optional<size_t> plugin = FindOption(state.own, check.name)->plugin;
   if (!plugin) return std::nullopt;
-  core::ClusterSettings next = check.current;
+  core::ClusterSettings next = RenameByIssuer(state.own, check.current);
   // A stored value that this member has refused must not get in the way of another option.
   std::erase_if(next, [&](const auto& setting) { return logged_errors_.contains(setting.first); });
   next[check.name] = BindToAuthority(state.own, check.name, check.value);
@@ -233,6 +250,7 @@ void LiveConfig::UpdateOptionsInForce() {
   MemberSettings state = CopyState();
   const OptionTable before = std::move(state.in_force);
   state.in_force = UpdatePlugins(before, ResolveOptions(state), deps_.plugins);
+  SuspendAuthenticatorsWithErrors(state.in_force, deps_.plugins);
   {
     const std::lock_guard lock(mutex_);
     ++view_version_;
@@ -249,7 +267,7 @@ void LiveConfig::LogUnapplied(const MemberSettings& state) {
   }
   for (const auto& [name, value] : state.stored) {
     if (state.ignores_cluster_settings) continue;
-    if (const std::optional<std::string> fault = FindStoredFault(state.own, name, value))
+    if (const std::optional<std::string> fault = FindStoredFault(state.own, state.stored, name))
       errors[name] = *fault;
   }
   for (const auto& [name, error] : errors) {

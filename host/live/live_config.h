@@ -45,6 +45,8 @@ class LiveConfig : public core::SettingsHost {
                     const core::ClusterSettings& current,
                     std::function<void(std::string error)> done) override;
   std::string BindSetting(const std::string& name, const std::string& value) const override;
+  std::string FindStoredName(const std::string& name, const core::ClusterSettings& current,
+                             bool is_removal) const override;
   core::LiveOptions PreviewOptions(const core::ClusterSettings& settings) const override;
   uint64_t ReadWallMs() const override;
   void Reload(std::function<void(core::ReloadResult)> done) override;

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "host/live/issuer_settings.h"
 #include "host/live/option_table.h"
 #include "host/live/overlay.h"
 #include "host/live/settings_json.h"
@@ -101,7 +102,8 @@ TEST(Overlay, AmbiguousValuesAreRefusedButStoredOnesStayUsable) {
   EXPECT_NE(FaultOf("limits.quota_bytes", "8").find("8GiB"), std::string::npos);
   EXPECT_EQ(FaultOf("limits.quota_bytes", "8B"), "");
 
-  const OptionTable table = OverlaySettings(ReadTable(""), {{"limits.quota_bytes", "8"}, {"node.slow_request", "1M"}});
+  const OptionTable table =
+      OverlaySettings(ReadTable(""), {{"limits.quota_bytes", "8"}, {"node.slow_request", "1M"}});
 
   EXPECT_EQ(Describe(table, "limits.quota_bytes"), "8 cluster");
   EXPECT_EQ(Describe(table, "node.slow_request"), "1m cluster");
@@ -114,7 +116,8 @@ TEST(Overlay, MinutesThatAnEarlierReleaseStoredAreReportedAndDeleteNoBackups) {
                  .option = {.key = "retention", .values = {"0"}},
                  .field = &kRetention,
                  .liveness = Liveness::kCluster});
-  for (const auto& [name, in_force] : {std::pair("backup.retention", "1488h"), {"compaction.history_kept", "2m"}}) {
+  for (const auto& [name, in_force] :
+       {std::pair("backup.retention", "1488h"), {"compaction.history_kept", "2m"}}) {
     const OptionTable old = OverlaySettings(own, {{name, "2m"}});
     EXPECT_EQ(FindOption(old, name)->Value(), in_force);
     EXPECT_NE(FindOption(old, name)->error.find("to 2m or to 60d"), std::string::npos);
@@ -213,21 +216,82 @@ TEST(Reload, RulesWaitForTheRestartWithTheirIssuer) {
             R"(demo.issuer:***>*** demo.rules:[]>["2"] )");
 }
 
-TEST(Overlay, ASettingAppliesOnlyToTheIssuerThatItWasSetFor) {
-  const std::string first = DemoSection("issuer = 'one'"), second = DemoSection("issuer = 'two'");
-  const OptionTable own = ReadTable(first + second);
-  const core::ClusterSettings stored = {{"demo.rules", BindToAuthority(own, "demo.rules", "['1']")},
-                                        {"demo-2.rules", BindToAuthority(own, "demo-2.rules", "['2']")}};
-  const OptionTable edited = ReadTable(DemoSection("issuer = 'one'\napi_token = 'new'"));
-  EXPECT_EQ(Describe(OverlaySettings(edited, stored), "demo.rules"), R"(["1"] cluster)");
-  EXPECT_EQ(ShowSetting(edited, "demo-2.rules", stored.at("demo-2.rules")), "['2']");
-  EXPECT_FALSE(FindStoredFault(edited, "demo-2.rules", stored.at("demo-2.rules")).has_value());
-  for (const std::string& file : {second + first, second}) {
-    const OptionTable table = OverlaySettings(ReadTable(file), stored);
-    EXPECT_EQ(Describe(table, "demo.rules"), "[] default");
-    EXPECT_NE(FindOption(table, "demo.rules")->error, "");
+OptionTable ReadIssuers(const std::vector<std::string>& issuers) {
+  std::string sections;
+  for (const std::string& issuer : issuers) sections += DemoSection("issuer = '" + issuer + "'");
+  return ReadTable(sections);
+}
+
+// Returns the text that release 0.8 stores, which names no other section.
+std::string StoreForIssuer(const std::string& issuer, const std::string& value) {
+  return value + "\n# set for demo issuer=\"" + issuer + "\"";
+}
+
+// Returns the rules of each section, or "suspended".
+std::vector<std::string> ListRules(const std::vector<std::string>& issuers,
+                                   const core::ClusterSettings& stored) {
+  std::vector<std::string> rules;
+  for (const NamedOption& entry : OverlaySettings(ReadIssuers(issuers), stored)) {
+    if (entry.option.key == "rules") rules.push_back(entry.error.empty() ? entry.Value() : "suspended");
   }
-  EXPECT_TRUE(FindStoredFault(ReadTable(second), "demo-2.rules", stored.at("demo-2.rules")).has_value());
+  return rules;
+}
+
+using Rules = std::vector<std::string>;
+
+TEST(Overlay, ASettingFollowsItsIssuer) {
+  const core::ClusterSettings stored = {{"demo.rules", StoreForIssuer("one", "['1']")},
+                                        {"demo-2.rules", StoreForIssuer("two", "['2']")}};
+  const std::string one = R"(["1"])", two = R"(["2"])";
+  EXPECT_EQ(ListRules({"one", "two"}, stored), (Rules{one, two}));
+  EXPECT_EQ(ListRules({"two", "one"}, stored), (Rules{two, one}));
+  EXPECT_EQ(ListRules({"new", "one", "two"}, stored), (Rules{"[]", one, two}));
+  EXPECT_EQ(ListRules({"two"}, stored), Rules{two});
+  EXPECT_EQ(ListRules({"one"}, stored), Rules{one});
+}
+
+TEST(Overlay, AnIssuerThatMayHaveBeenRenamedIsSuspended) {
+  const OptionTable own = ReadIssuers({"one", "two"});
+  const core::ClusterSettings stored = {{"demo-2.rules", BindToAuthority(own, "demo-2.rules", "['2']")}};
+  EXPECT_EQ(ListRules({"one", "renamed"}, stored), (Rules{"[]", "suspended"}));
+  EXPECT_EQ(ListRules({"renamed"}, stored), Rules{"suspended"});
+  EXPECT_EQ(ListRules({"one"}, stored), Rules{"[]"});
+  EXPECT_EQ(ListRules({"one"}, {{"demo-2.rules", StoreForIssuer("two", "['2']")}}), Rules{"suspended"});
+
+  const OptionTable renamed = ReadIssuers({"renamed"}), other = ReadIssuers({"one"});
+  EXPECT_TRUE(FindStoredFault(renamed, RenameByIssuer(renamed, stored), "demo-2.rules").has_value());
+  EXPECT_FALSE(FindStoredFault(other, RenameByIssuer(other, stored), "demo-2.rules").has_value());
+}
+
+TEST(Overlay, AnIssuerWithConflictingOrInvalidSettingsIsSuspended) {
+  core::ClusterSettings stored = {{"demo.rules", StoreForIssuer("one", "['1']")},
+                                  {"demo-2.rules", StoreForIssuer("one", "['2']")}};
+  EXPECT_EQ(ListRules({"one", "two"}, stored), (Rules{"suspended", "[]"}));
+  stored["demo-2.rules"] = stored["demo.rules"];
+  EXPECT_EQ(ListRules({"one", "two"}, stored), (Rules{R"(["1"])", "[]"}));
+  EXPECT_EQ(ListRules({"one"}, {{"demo.rules", StoreForIssuer("one", "[1]")}}), Rules{"suspended"});
+}
+
+TEST(Overlay, AChangeNeverReplacesTheSettingOfAnotherIssuer) {
+  const core::ClusterSettings stored = {{"demo.rules", StoreForIssuer("one", "['1']")}};
+  const OptionTable swapped = ReadIssuers({"two", "one"}), renamed = ReadIssuers({"two"});
+  for (const bool is_removal : {false, true}) {
+    EXPECT_EQ(ChooseStoredName(swapped, stored, "demo-2.rules", is_removal), "demo.rules");
+    EXPECT_EQ(ChooseStoredName(swapped, stored, "demo.rules", is_removal), "demo_2.rules");
+  }
+  EXPECT_EQ(ChooseStoredName(renamed, stored, "demo.rules", /*is_removal=*/false), "demo_2.rules");
+  for (const char* name : {"demo.rules", "former.demo.rules"})
+    EXPECT_EQ(ChooseStoredName(renamed, stored, name, /*is_removal=*/true), "demo.rules");
+  EXPECT_EQ(RenameByIssuer(renamed, RenameByIssuer(renamed, stored)).begin()->first, "former.demo.rules");
+}
+
+TEST(Overlay, EarlierReleasesCanReadASettingThatNamesOtherIssuers) {
+  const OptionTable own = ReadIssuers({"one", "two"});
+  const std::string stored = BindToAuthority(own, "demo.rules", "a=b");
+  const size_t mark = stored.rfind("\n# set for ");
+
+  EXPECT_EQ(stored.substr(mark), StoreForIssuer("one", ""));
+  EXPECT_EQ(ListRules({"one"}, {{"demo.rules", stored.substr(0, mark)}}), Rules{R"(["a=b"])"});
 }
 
 TEST(Overlay, IgnoringSettingsDestroysNothing) {

@@ -8,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "host/live/issuer_settings.h"
 #include "host/system/stderr_logger.h"
 #include "kernel/config/bounds.h"
 #include "text/ambiguous_value.h"
@@ -20,25 +21,13 @@ constexpr char kRevisionsKept[] = "compaction.revisions_kept";
 constexpr char kBackupRetention[] = "backup.retention";
 constexpr char kRequestLimit[] = "limits.request_bytes_max";
 constexpr char kQuota[] = "limits.quota_bytes";
-constexpr std::string_view kAuthorityMark = "\n# set for ";
 
-struct StoredSetting {
-  std::string value;
-  std::string authority;  // It is empty if the value is not bound.
-};
-
-StoredSetting SplitStoredSetting(const std::string& stored) {
-  const size_t mark = stored.rfind(kAuthorityMark);
-  if (mark == std::string::npos) return {stored, ""};
-  return {stored.substr(0, mark), stored.substr(mark + kAuthorityMark.size())};
-}
-
-std::string ExplainOtherAuthority(const std::string& name) {
+std::string ExplainDoubt(const std::string& name, const std::string& option) {
   return absl::StrCat(
-      name,
-      ": was set for an issuer that this member does not have in that [[auth]] section, so the "
-      "rules of its file apply. Restore the order of the sections, or reset the setting and set "
-      "it under its issuer's current name");
+      name, ": was set for an issuer that this member lacks, or that has another setting. The member ",
+      "refuses the identities of the section ", option.substr(0, option.find('.')),
+      ", because the setting may be meant for it. If it is, set ", option, " to the right value. Then reset ",
+      name);
 }
 
 uint64_t NumberOf(const OptionTable& table, std::string_view name) {
@@ -96,7 +85,8 @@ uint32_t ParseDoubtfulMinutes(const NamedOption& entry, const std::string& text)
   uint32_t count = 0;
   const bool deletes_data = entry.Name() == kHistoryKept || entry.Name() == kBackupRetention;
   const bool is_in_minutes = text.ends_with('m') || text.ends_with('M');
-  return deletes_data && is_in_minutes && absl::SimpleAtoi(text.substr(0, text.size() - 1), &count) ? count : 0;
+  return deletes_data && is_in_minutes && absl::SimpleAtoi(text.substr(0, text.size() - 1), &count) ? count
+                                                                                                    : 0;
 }
 
 // Backups get the reading that deletes nothing. The history does not, because minutes are usual there, and months of
@@ -104,9 +94,11 @@ uint32_t ParseDoubtfulMinutes(const NamedOption& entry, const std::string& text)
 void ResolveDoubtfulMinutes(const std::string& stored, NamedOption* entry) {
   const uint64_t count = ParseDoubtfulMinutes(*entry, stored);
   if (count == 0 || !entry->error.empty()) return;
-  const bool is_months = entry->Name() == kBackupRetention && !AssignSetting(absl::StrCat(count * 31, "d"), entry);
-  entry->error = absl::StrCat(entry->Name(), ": the stored value ", stored, " is ambiguous, because an earlier release also stored ",
-                              count, "M that way. It counts ", is_months ? "months" : "minutes",
+  const bool is_months =
+      entry->Name() == kBackupRetention && !AssignSetting(absl::StrCat(count * 31, "d"), entry);
+  entry->error = absl::StrCat(entry->Name(), ": the stored value ", stored,
+                              " is ambiguous, because an earlier release also stored ", count,
+                              "M that way. It counts ", is_months ? "months" : "minutes",
                               " until you set it again, to ", count, "m or to ", count * 30, "d");
 }
 
@@ -146,16 +138,19 @@ void FollowRequestLimit(OptionTable* table) {
 
 }  // namespace
 
-OptionTable OverlaySettings(OptionTable own, const core::ClusterSettings& settings) {
+OptionTable OverlaySettings(OptionTable own, const core::ClusterSettings& stored_settings) {
+  const core::ClusterSettings settings = RenameByIssuer(own, stored_settings);
   for (const auto& [name, value] : settings) {
     NamedOption* const entry = FindOption(&own, name);
     if (entry == nullptr || entry->liveness != Liveness::kCluster) continue;
     const StoredSetting stored =
         entry->authority.empty() ? StoredSetting{value, ""} : SplitStoredSetting(value);
-    const bool is_for_entry = stored.authority.empty() || stored.authority == entry->authority;
-    entry->error =
-        is_for_entry ? AssignSetting(stored.value, entry).value_or("") : ExplainOtherAuthority(name);
+    entry->error = AssignSetting(stored.value, entry).value_or("");
     ResolveDoubtfulMinutes(stored.value, entry);
+  }
+  for (const auto& [name, value] : settings) {
+    for (const std::string& option : ListDoubtfulOptions(own, settings, name))
+      FindOption(&own, option)->error = ExplainDoubt(name, option);
   }
   ChooseCompaction(&own);
   FollowRequestLimit(&own);
@@ -185,16 +180,15 @@ std::string BindToAuthority(const OptionTable& own, const std::string& name, con
   if (entry == nullptr) return value;
   std::string stored = NormalizeQuantity(*entry, value);
   if (entry->authority.empty()) return stored;
-  return absl::StrCat(stored, std::string(kAuthorityMark), entry->authority);
+  if (NamedOption list = *entry; list.option.is_list && !AssignSetting(value, &list)) stored = list.Value();
+  return BindToIssuer(own, *entry, std::move(stored));
 }
 
-std::optional<std::string> FindStoredFault(const OptionTable& own, const std::string& name,
-                                           const std::string& stored) {
-  if (HasSectionOf(own, name)) return FindNameFault(own, name);
-  const std::string authority = SplitStoredSetting(stored).authority;
-  if (authority.empty() || std::ranges::count(own, authority, &NamedOption::authority) == 0)
-    return std::nullopt;
-  return ExplainOtherAuthority(name);  // The issuer has moved to another section.
+std::optional<std::string> FindStoredFault(const OptionTable& own, const core::ClusterSettings& settings,
+                                           const std::string& name) {
+  const std::vector<std::string> doubtful = ListDoubtfulOptions(own, settings, name);
+  if (!doubtful.empty()) return ExplainDoubt(name, doubtful.front());
+  return HasSectionOf(own, name) ? FindNameFault(own, name) : std::nullopt;
 }
 
 bool HasSectionOf(const OptionTable& table, const std::string& name) {

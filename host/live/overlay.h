@@ -13,20 +13,22 @@
 
 namespace keyway {
 
-// Returns `own` with the values of `settings`. An entry whose setting is unusable keeps its value and gets an error.
-OptionTable OverlaySettings(OptionTable own, const core::ClusterSettings& settings);
+// Returns `own` with the values of the settings. An entry whose setting is unusable keeps its value and gets an error. So
+// does an entry that another setting may be meant for (issuer_settings.h). The host suspends an authenticator with an error.
+OptionTable OverlaySettings(OptionTable own, const core::ClusterSettings& stored_settings);
 
 // Returns the options of a member that runs with --ignore-cluster-settings. It must destroy nothing that a setting keeps,
 // so the settings of backups and observers stay in force, and a setting of the quota or compaction turns that off.
 OptionTable OverlayIgnoredSettings(OptionTable own, core::ClusterSettings settings);
 
 // Returns the text to store for a setting. A size or duration gets the form of OptionType::Show(). An authenticator's
-// value is followed by its NamedOption::authority, because the name has only the section's position.
+// value is followed by its issuer.
 std::string BindToAuthority(const OptionTable& own, const std::string& name, const std::string& value);
 
-// Returns why a stored setting matches no live option. Returns nothing if it does, or if only other members run its plugin.
-std::optional<std::string> FindStoredFault(const OptionTable& own, const std::string& name,
-                                           const std::string& stored);
+// Returns why a setting matches no live option. Returns nothing if it does, or if it concerns only other members.
+// `settings` is a result of RenameByIssuer(), and contains `name`.
+std::optional<std::string> FindStoredFault(const OptionTable& own, const core::ClusterSettings& settings,
+                                           const std::string& name);
 
 // Returns why `name` cannot be a cluster setting, or nothing if it can.
 std::optional<std::string> FindNameFault(const OptionTable& table, const std::string& name);

@@ -76,7 +76,7 @@ std::string FormatSettingsJson(const MemberSettings& settings, bool is_for_admin
     options.push_back(FormatOption(settings, i, is_for_admin));
   }
   for (const auto& [name, value] : settings.stored) {
-    const std::optional<std::string> fault = FindStoredFault(settings.own, name, value);
+    const std::optional<std::string> fault = FindStoredFault(settings.own, settings.stored, name);
     if (!fault && HasSectionOf(settings.own, name)) continue;
     const std::string start = absl::StrCat(R"({"name":)", QuoteJson(name), R"(,"cluster_value":)",
                                            QuoteValue(ShowSetting(settings.own, name, value), is_for_admin));

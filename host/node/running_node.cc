@@ -56,11 +56,11 @@ RunningNode::RunningNode(const Config& config, core::CoreConfig core, const Plug
            services->metrics),
       memory(GetMemoryBudget().limit_bytes, node.get(), services->clock, services->logger,
              services->metrics) {
-  presenter.AddReportField("inventory",
-                           CacheField([services] { return services->inventory_version.load(); },
-                                      [services](bool is_for_admin) {
-                                        return InventoryJson(services->ReadInventory(), is_for_admin);
-                                      }));
+  presenter.AddReportField("inventory", CacheField([services] { return services->inventory_version.load(); },
+                                                   [services](bool is_for_admin) {
+                                                     return InventoryJson(services->ReadInventory(),
+                                                                          is_for_admin);
+                                                   }));
   presenter.AddReportField("node_options", [json = FormatNodeOptionsJson(config)](bool is_for_admin) {
     return is_for_admin ? json : "[]";
   });
@@ -89,9 +89,17 @@ RunningNode::RunningNode(const Config& config, core::CoreConfig core, const Plug
 // The gate and the memory guard do not exist yet, but the host uses them only while the node runs.
 core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& plugins,
                                          NodeServices* services, LiveConfig* live) {
-  const core::NodeHost::Dependencies host = {
-      live,    services->clock,     maybe_observers.get(), &presenter, &time_keeper, &gate, &memory,
-      &vitals, &services->recorder, &services->connections, &services->is_everyone_admin};
+  const core::NodeHost::Dependencies host = {live,
+                                             services->clock,
+                                             maybe_observers.get(),
+                                             &presenter,
+                                             &time_keeper,
+                                             &gate,
+                                             &memory,
+                                             &vitals,
+                                             &services->recorder,
+                                             &services->connections,
+                                             &services->is_everyone_admin};
   core::CoreDeps deps = CoreDepsOf(plugins, *services);
   deps.measure_store_space = MakeStoreSpaceGauge(config, plugins.PluginOptions());
   deps.make_host = [host](const core::Kernel& kernel) {

@@ -18,9 +18,10 @@ namespace {
 
 bool IsChecked(const Answer& answer) { return (answer.request().flags & KW_REQ_CHECKED) != 0; }
 
-void ProposeOrWarn(Kernel kernel, Answer answer, const Warnings& warnings, std::string value = "") {
+void ProposeOrWarn(Kernel kernel, Answer answer, const Warnings& warnings, std::string value = "",
+                   std::string name = "") {
   if (warnings.empty() || !IsChecked(answer))
-    return kernel.ProposeRuleChange(std::move(answer), std::move(value));
+    return kernel.ProposeRuleChange(std::move(answer), std::move(value), std::move(name));
   answer.Fail({KW_ABORTED, KW_DETAIL_NONE}, absl::StrJoin(warnings, " "));
 }
 
@@ -228,7 +229,8 @@ std::function<void(Result)> RuleRequests::AwaitResult(Answer answer,
 void RuleRequests::ValidateSetting(Answer answer, const RuleChange& change) {
   const std::string name(ToView(change.rule.name));
   // A stored setting can always be reset, even if this member does not know its name.
-  if (maybe_settings_ == nullptr || (change.is_removal && settings_.contains(name))) {
+  if (maybe_settings_ == nullptr ||
+      (change.is_removal && settings_.contains(maybe_settings_->FindStoredName(name, settings_, true)))) {
     return ProposeSetting(std::move(answer), "");
   }
   std::optional<std::string> value;
@@ -244,11 +246,12 @@ void RuleRequests::ProposeSetting(Answer answer, const std::string& error) {
   const RuleChange change = ReadRuleChange(answer.request());
   if (maybe_settings_ == nullptr) return kernel_.ProposeRuleChange(std::move(answer));
   const std::string name(ToView(change.rule.name));
+  const std::string stored_name = maybe_settings_->FindStoredName(name, settings_, change.is_removal);
   std::string value;
   ClusterSettings next = settings_;
-  next.erase(name);
+  next.erase(stored_name);
   if (!change.is_removal) {
-    next[name] = value = maybe_settings_->BindSetting(name, std::string(ToView(change.rule.value)));
+    next[stored_name] = value = maybe_settings_->BindSetting(name, std::string(ToView(change.rule.value)));
   }
   const LiveOptions after = maybe_settings_->PreviewOptions(next);
   if (!change.is_removal && name == "limits.request_bytes_max" &&
@@ -260,10 +263,10 @@ void RuleRequests::ProposeSetting(Answer answer, const std::string& error) {
                        absl::StrCat("the value is too long: shorten it by ",
                                     value.size() - KW_RULE_VALUE_BYTES_MAX, " bytes"));
   }
-  if (!IsChecked(answer)) return kernel_.ProposeRuleChange(std::move(answer), std::move(value));
+  if (!IsChecked(answer)) return kernel_.ProposeRuleChange(std::move(answer), std::move(value), stored_name);
   CompareOptions(std::move(answer), maybe_settings_->PreviewOptions(settings_), after,
-                 [this, value](Answer compared, const Warnings& warnings) {
-                   ProposeOrWarn(kernel_, std::move(compared), warnings, value);
+                 [this, value, stored_name](Answer compared, const Warnings& warnings) {
+                   ProposeOrWarn(kernel_, std::move(compared), warnings, value, stored_name);
                  });
 }
 

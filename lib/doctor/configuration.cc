@@ -22,7 +22,8 @@ void CheckInitialAuth(const MemberView& member, Diagnosis* diagnosis) {
     return (option.key() == "cluster.initial_auth" && value == "true") ||
            (option.key() == "cluster.initial_root_password_file" && !value.empty());
   };
-  if (member.metrics.Sum("keyway_auth_enabled") != 0.0 || std::ranges::none_of(member.node_options, demands_auth))
+  if (member.metrics.Sum("keyway_auth_enabled") != 0.0 ||
+      std::ranges::none_of(member.node_options, demands_auth))
     return;
   diagnosis->Add(Cause::kCannotRestart, member.name(),
                  "serves every client and would refuse to start again, because authentication is disabled "

@@ -136,6 +136,7 @@ bool IsLocalAddress(const std::string& listen) {
 
 // The host cannot see a plugin's sockets. It knows the plugin's options, and whether the plugin took the TLS material.
 void CheckOtherApis(const MemberView& member, Diagnosis* diagnosis) {
+  if (member.hides_options) return;
   const bool has_ca = VerifiesClientCertificates(member);
   if (!has_ca && member.Count("keyway_auth_enabled") == 0) return;
   for (const keywaypb::PluginInfo& plugin : member.plugins) {

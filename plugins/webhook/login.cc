@@ -49,7 +49,8 @@ std::string ParseIdentity(const nlohmann::json& result, ServiceIdentity* out) {
   if (name.is_string()) out->name = name.get<std::string>();
   for (const nlohmann::json& group : groups) out->groups.push_back(group.get<std::string>());
   if (seconds.is_number()) {
-    out->lifetime_ns = static_cast<uint64_t>(std::clamp(seconds.get<double>(), 0.0, kSessionSecondsMax) * 1e9);
+    out->lifetime_ns =
+        static_cast<uint64_t>(std::clamp(seconds.get<double>(), 0.0, kSessionSecondsMax) * 1e9);
   }
   return "";
 }

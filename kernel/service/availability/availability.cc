@@ -328,7 +328,8 @@ bool Availability::IsStatusOutdated() const {
 
 bool Availability::RefusesWatch(bool is_redirectable) const {
   if (parts_.self->awaits_data || parts_.self->awaits_auth || reason() == KW_IMPAIRED_FENCED) return true;
-  if (MayHaveOldUsers() && (parts_.self->failed() || (is_redirectable && !ExpectsConfirmation()))) return true;
+  if (MayHaveOldUsers() && (parts_.self->failed() || (is_redirectable && !ExpectsConfirmation())))
+    return true;
   return is_redirectable && !CanServe() && !MayAwaitElection(reason());
 }
 

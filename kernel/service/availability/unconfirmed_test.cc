@@ -36,6 +36,17 @@ class UnconfirmedMemberTest : public testing::Test {
                                       .sink = &sink_});
     Run();
   }
+  void FindNoLeader(uint32_t elections) {
+    for (uint32_t tick = 0; tick < elections * member_.self.config.election_ticks; ++tick) {
+      member_.service.availability.Tick(/*is_applying=*/false);
+      Run();
+    }
+  }
+  void PassSeconds(uint64_t seconds) {
+    member_.self.now_ns += seconds * 1'000'000'000;
+    member_.service.Tick();
+    Run();
+  }
   void Run() {
     member_.Run();
     member_.service.watches.Flush();
@@ -93,18 +104,47 @@ TEST_F(UnconfirmedMemberTest, HasNoAccessToDecideIfTheLeaderSaysThatAuthenticati
   EXPECT_TRUE(read_.is_ok());
 }
 
-TEST_F(UnconfirmedMemberTest, UsesItsOwnUsersOnceItHasFoundNoLeader) {
-  Submit(status_.get());
-  Submit(read_.get());
+TEST_F(UnconfirmedMemberTest, ServesOnlyDiagnosisHoweverLongItFindsNoLeader) {
+  Asked<kw_request> who(KW_REQ_WHO_AM_I), users(KW_REQ_USER_LIST), leases(KW_REQ_LEASE_LIST);
+  Asked<kw_snapshot_request> backup(KW_REQ_SNAPSHOT);
+  who.get()->flags = users.get()->flags = KW_REQ_SERIALIZABLE;
+  for (kw_request* request : {status_.get(), who.get(), read_.get(), users.get(), leases.get(), backup.get()})
+    Submit(request);
+  OpenWatch(1);
   EXPECT_TRUE(status_.is_ok());
+  EXPECT_EQ(who.answers, 0);
 
-  for (uint32_t tick = 0; tick < 2 * member_.self.config.election_ticks; ++tick) {
-    EXPECT_EQ(read_.answers, 0);
-    member_.service.availability.Tick(/*is_applying=*/false);
-    Run();
-  }
+  FindNoLeader(/*elections=*/100);
 
-  EXPECT_TRUE(read_.is_ok());
+  EXPECT_TRUE(who.is_ok());
+  EXPECT_EQ(read_.answers + users.answers + leases.answers + backup.answers, 0);
+  EXPECT_TRUE(batches_.empty());
+  member_.service.EndAll();
+  Run();
+}
+
+TEST_F(UnconfirmedMemberTest, EndsHeldRequestsAndWatchesIfNoLeaderAppears) {
+  Submit(read_.get());
+  OpenWatch(1);
+  FindNoLeader(/*elections=*/2);
+
+  PassSeconds(20);
+  EXPECT_EQ(read_.outcome, Failure(KW_DETAIL_TIMEOUT));
+  EXPECT_TRUE(batches_.empty());
+
+  PassSeconds(10);
+  EXPECT_EQ(batches_, std::vector<uint32_t>{KW_WATCH_CANCELED});
+}
+
+TEST_F(UnconfirmedMemberTest, RedirectsClientsThatHaveAChoiceOnceItHasFoundNoLeader) {
+  FindNoLeader(/*elections=*/2);
+  read_.get()->flags |= KW_REQ_REDIRECTABLE;
+
+  Submit(read_.get());
+
+  EXPECT_EQ(read_.outcome, Failure(KW_DETAIL_IMPAIRED));
+  EXPECT_TRUE(member_.service.availability.RefusesWatch(/*is_redirectable=*/true));
+  EXPECT_FALSE(member_.service.availability.RefusesWatch(/*is_redirectable=*/false));
 }
 
 TEST_F(UnconfirmedMemberTest, EndsAHeldWatchThatIsClosedOrWhoseMemberStops) {

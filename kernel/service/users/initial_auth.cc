@@ -53,11 +53,12 @@ void WarnOfMissingAuth(const raft::Raft& raft, const State& state, const Self& s
   if (!self.config.policy.start.root_secret.has_value() || self.ticks % kEveryTicks != kFirstTick) return;
   if (state.users.is_enabled() || state.is_partial || raft.leader() == 0) return;
   Log(self.logger, KW_LOG_WARN, "initial_auth_not_applied",
-      {{"reason", !HasRootUser(state)
-                      ? "the leader has not created the root user, so this member refuses clients. Set "
-                        "the option on all members"
-                      : "authentication is disabled, so this member would refuse to start again. Run `keywayctl "
-                        "auth enable`, or remove the option"}});
+      {{"reason",
+        !HasRootUser(state)
+            ? "the leader has not created the root user, so this member refuses clients. Set "
+              "the option on all members"
+            : "authentication is disabled, so this member would refuse to start again. Run `keywayctl "
+              "auth enable`, or remove the option"}});
 }
 
 }  // namespace keyway::core

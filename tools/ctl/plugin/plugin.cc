@@ -14,6 +14,7 @@
 #include "output/output.h"
 #include "plugin/plugin_check.h"
 #include "plugin/plugin_try.h"
+#include "site/sites.h"
 
 namespace keyway::ctl {
 namespace {
@@ -128,16 +129,44 @@ int RunCheck(const Context& context, const std::string& path, const std::vector<
 
 // ---- of a running node -----------------------------------------------------------------------------
 
+bool ListsOptions(const Json& inventory) {
+  return std::any_of(inventory["plugins"].begin(), inventory["plugins"].end(),
+                     [](const Json& plugin) { return !plugin.value("options", Json()).empty(); });
+}
+
+// The page needs no login, so it has no options while authentication is enabled. The member reports them to root.
+void AddReportedOptions(const Context& context, const std::string& endpoint, Json* inventory) {
+  keywaypb::InspectClusterResponse cluster;
+  Client client(AllowLocalLogin(context), {endpoint});
+  if (client.Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk) return;
+  for (const keywaypb::MemberReport& member : cluster.members()) {
+    if (member.member().id() != cluster.header().member_id()) continue;
+    for (Json& plugin : (*inventory)["plugins"]) {
+      const auto reported =
+          std::ranges::find(member.plugins(), plugin.value("section", ""), &keywaypb::PluginInfo::section);
+      if (reported == member.plugins().end()) continue;
+      for (const keywaypb::PluginOption& option : reported->options()) {
+        const std::vector<std::string> values(option.values().begin(), option.values().end());
+        plugin["options"].push_back({{"key", option.key()},
+                                     {"value", values.size() == 1 ? Json(values.front()) : Json(values)},
+                                     {"is_default", option.is_default()}});
+      }
+    }
+  }
+}
+
 // Fetches GET /keyway/plugins of the first endpoint that answers.
-int FetchRunning(const Context& context, Json* out) {
+int FetchRunning(const Context& context, bool wants_options, Json* out) {
   std::string reasons;
   for (const std::string& endpoint : context.flags.endpoints) {
     std::string body, error;
     const int code = HttpGet(context, endpoint, "/keyway/plugins", &body, &error);
     if (code == kOk) {
       *out = Json::parse(body, nullptr, false);
-      if (out->is_object() && (*out)["plugins"].is_array()) return kOk;
-      return Fail(kError, "endpoint " + endpoint + ": /keyway/plugins did not return a list of plugins");
+      if (!out->is_object() || !(*out)["plugins"].is_array())
+        return Fail(kError, "endpoint " + endpoint + ": /keyway/plugins did not return a list of plugins");
+      if (wants_options && !ListsOptions(*out)) AddReportedOptions(context, endpoint, out);
+      return kOk;
     }
     reasons += (reasons.empty() ? "" : "; ") + error;
   }
@@ -151,7 +180,7 @@ std::string JoinedJson(const Json& texts) {
 
 int RunListRunning(const Context& context) {
   Json json;
-  if (const int code = FetchRunning(context, &json); code != kOk) return code;
+  if (const int code = FetchRunning(context, context.flags.is_json(), &json); code != kOk) return code;
   if (context.flags.is_json()) {
     PrintJson(json);
     return kOk;
@@ -169,7 +198,7 @@ int RunListRunning(const Context& context) {
 // `name` is a section such as "storage" or "api[1]", or an id.
 int RunInspectRunning(const Context& context, const std::string& name) {
   Json json;
-  if (const int code = FetchRunning(context, &json); code != kOk) return code;
+  if (const int code = FetchRunning(context, /*wants_options=*/true, &json); code != kOk) return code;
   const bool as_table = context.flags.wants_table(true);
   std::string names;
   for (const Json& plugin : json["plugins"]) {
@@ -185,12 +214,17 @@ int RunInspectRunning(const Context& context, const std::string& name) {
       table.Add({key, plugin.contains(key) ? JoinedJson(plugin[key]) : ""});
     }
     Print(as_table ? table.ToString() : table.ToLines());
+    if (!ListsOptions(json)) {
+      PrintLine("\nOnly the role root may see the options.");
+      return kOk;
+    }
     Table options({"OPTION", "VALUE", "FROM"});
     for (const Json& option : plugin["options"]) {
       const uint64_t line = option.value("line", uint64_t{0});
       // A cluster setting has the largest line number.
       const std::string place = line == UINT32_MAX ? "cluster setting" : "line " + std::to_string(line);
-      options.Add({option.value("key", ""), JoinedJson(option["value"]), line == 0 ? "default" : place});
+      const char* const origin = option.value("is_default", true) ? "default" : "configured";
+      options.Add({option.value("key", ""), JoinedJson(option["value"]), line == 0 ? origin : place});
     }
     PrintLine("");
     PrintLine("options in effect:");
