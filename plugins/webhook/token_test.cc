@@ -118,6 +118,8 @@ TEST_F(WebhookTokenTest, ATokenExpiresInTheCache) {
 TEST_F(WebhookTokenTest, ALifetimeOfZeroHasEnded) {
   EXPECT_EQ(Verify("secret", R"({"allow": true, "name": "ada", "lifetime_seconds": 0})").code,
             KW_UNAUTHENTICATED);
+  EXPECT_EQ(Verify("older", R"({"allow": true, "name": "ada", "lifetime_seconds": -1})").code,
+            KW_UNAUTHENTICATED);
 }
 
 TEST_F(WebhookTokenTest, AnAnswerAfterTheTokensExpiryIsARefusal) {
@@ -149,7 +151,7 @@ TEST_F(WebhookTokenTest, AnInvalidResultAcceptsNoToken) {
   for (const std::string& result : std::vector<std::string>{
            "true", "[]", R"({"allow": true})", R"({"name": "ada"})", allow + "1}", allow + R"(""})",
            allow + R"("a#sha256:0"})", allow + '"' + std::string(249, 'a') + "\"}",
-           allow + R"("a", "groups": [1]})", allow + R"("a", "lifetime_seconds": -1})"}) {
+           allow + R"("a", "groups": [1]})", allow + R"("a", "lifetime_seconds": "1"})"}) {
     EXPECT_EQ(Verify("secret", result).code, KW_UNAVAILABLE) << result;
   }
 }

@@ -98,7 +98,7 @@ def test_only_a_valid_answer_logs_in_and_its_lifetime_ends_the_session(make_clus
             {"name": 1},
             {"groups": "dev"},
             {"groups": [1]},
-            {"lifetime_seconds": -1},
+            {"lifetime_seconds": "1"},
         ]
         for answer in [*answers, *(valid | field for field in fields)]:
             service.handler = lambda _, answer=answer: answer
@@ -108,6 +108,10 @@ def test_only_a_valid_answer_logs_in_and_its_lifetime_ends_the_session(make_clus
         service.handler = lambda _: {"allow": False, "reason": "hunter2 is wrong"}
         assert refusal(log_in, node, "ada", "hunter2") == FAILED
         assert "hunter2" not in node.log()
+
+        for expired in (0, -1, 1e-12):
+            service.handler = lambda _, expired=expired: valid | {"lifetime_seconds": expired}
+            assert refusal(log_in, node, "ada", "right") == FAILED
 
         service.handler = lambda _: valid | {"lifetime_seconds": 2}
         metadata = [("token", log_in(node, "ada", "right"))]

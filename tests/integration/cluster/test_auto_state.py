@@ -12,6 +12,7 @@ from harness import paths
 from harness.auto import add_auto_nodes, lose_disk, make_auto_cluster, probe, wait_for_log, wait_for_voters
 from harness.client import grpc, rpc
 from harness.cluster import add_member, free_port, wait_until
+from harness.doctor import wait_for_doctor
 from harness.versions import read_versions, run_ctl
 
 
@@ -246,11 +247,43 @@ def test_initial_root_password_is_applied_once_and_before_any_client(make_cluste
     change = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "--user=root:first secret", "user", "passwd"]
     subprocess.run([*change, "root", "--interactive=false"], input=b"second\n", check=True)
     run_ctl(node.endpoint, "--user=root:second", "auth", "disable")
-    assert node.stop() == 0
-    node.start()
     assert not node.client.get(b"key").kvs
     run_ctl(node.endpoint, "auth", "enable")
+    assert node.stop() == 0
+    node.launch()
+    wait_until("authentication", is_refused)
     run_ctl(node.endpoint, "--user=root:second", "put", "key", "value")
+
+
+@pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.slow)])
+def test_initial_root_password_stops_a_start_with_authentication_disabled(make_cluster, tmp_path, size):
+    cluster = make_cluster(size, of="keyway", tls="0")
+    node = cluster.one
+    node.client.put(b"key", b"secret")
+    run_ctl(node.endpoint, "user", "add", "root:old")
+    assert node.stop() == 0
+    (tmp_path / "password").write_text("new")
+    node.cluster_options = [f'initial_root_password_file = "{tmp_path / "password"}"']
+
+    def has_exited_without_serving():
+        with pytest.raises(grpc.RpcError):
+            node.client.get(b"key", serializable=True, timeout=0.2)
+        return not node.alive()
+
+    node.launch()
+    wait_until("the exit", has_exited_without_serving, interval=0.002)
+    assert node.wait_exit() == 1
+    assert "has a root user and authentication is disabled" in node.log()
+
+    node.cluster_options = []
+    assert node.start().client.get(b"key").count == 1
+
+
+def test_doctor_reports_that_authentication_was_disabled_under_initial_auth(make_cluster):
+    cluster = make_cluster(1, of="keyway", tls="1", cluster_options=["initial_auth = true"])
+    cluster.one.client.Auth.AuthDisable(rpc.AuthDisableRequest())
+
+    wait_for_doctor([cluster.one], "would refuse to start again")
 
 
 def test_initial_auth_without_a_password_uses_certificates(make_cluster):

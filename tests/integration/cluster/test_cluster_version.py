@@ -106,5 +106,5 @@ def test_version_survives_a_backup_although_a_member_is_missing(make_cluster, la
     restored.command()  # Writes the configuration.
     run_ctl(node.endpoint, "snapshot", "restore", backup, "--config", restored.config_path)
     restored.launch()  # It has no quorum.
-    wait_until("a serializable read", lambda: restored.client.get(b"\0", serializable=True))
+    wait_until("its status", restored.client.status)
     assert read_versions(restored.endpoint, "--serializable")["cluster_version"] == NEWEST_VERSION

@@ -45,8 +45,7 @@ def test_a_member_that_is_killed_during_a_transfer_has_its_old_copy(
         sites.link.cut()
         west.kill()
         west.launch()
-        wait_until("west has its data", lambda: west.client.get(b"kept", serializable=True).count == 1)
-        assert west.client.status().header.revision == revision
+        wait_until("west has its data", lambda: west.client.status().header.revision == revision)
 
         sites.link.bytes_per_s = 0
         sites.link.heal()

@@ -201,6 +201,25 @@ def test_a_failover_loses_no_more_than_the_operator_has_confirmed(label):
 
 
 @pytest.mark.slow
+def test_a_standby_that_restarts_without_the_primary_site_can_fail_over(label):
+    with TwoSites(label, east=1, west=1) as sites:
+        east, west = sites.start().east[0], sites.west[0]
+        for command in ("user add root:secret", "user grant-role root root", "auth enable"):
+            run_ctl([east], *command.split())
+        run_ctl([east], "--user=root:secret", "put", "kept", "value")
+        read = ("--user=root:secret", "get", "kept", "--serializable")
+        wait_until("the standby has the key", lambda: "value" in run_ctl([west], *read).stdout)
+        east.kill()
+        west.stop()
+        west.launch()
+        wait_until("the standby answers", lambda: west.metric("etcd_server_has_leader") == 0)
+
+        run_ctl([west], "--user=root:secret", "site", "failover", "west", "--yes")
+
+        assert "value" in run_ctl([west], *read).stdout
+
+
+@pytest.mark.slow
 def test_a_rejoin_is_refused_if_either_site_stops_before_the_confirmation(label, tmp_path):
     with TwoSites(label, east=1, west=1) as sites:
         east, west = sites.start().east[0], sites.west[0]

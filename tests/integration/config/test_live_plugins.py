@@ -113,25 +113,61 @@ def test_new_oidc_rules_reach_cached_tokens_and_open_watches(make_cluster, key, 
         assert name in set_setting(node, name, "x", "--user=root:secret", code=1)
 
 
-def test_oidc_rules_never_reach_another_issuer(make_cluster, key, tmp_path):
-    cluster = make_cluster(1, start=False, tls="0")
-    base, partner = cluster.one.auth_section(), "https://partner.example.com"
-    second = static_section(tmp_path, key, issuer=partner, group_roles=["dev=b"])
-    cluster.one.auth_section = lambda: [*base, *static_section(tmp_path, key), *second]
-    node = enable_auth(cluster.start().one)
-    set_setting(node, "auth-oidc.group_roles", '["dev=a"]', "--user=root:secret")
-    set_setting(node, "auth-oidc-2.group_roles", '["ops=b"]', "--user=root:secret")
-
+def restart_with_sections(node, sections):
     node.stop()
-    node.auth_section = lambda: [*base, *second]
+    node.auth_section = lambda: sections
     starts = node.log().count("ready to serve")
     node.launch()
     wait_until("the node is ready", lambda: node.log().count("ready to serve") > starts)
-    wait_until("both settings are reported", lambda: node.log().count(" setting_not_applied ") == 2)
-    wait_until("the file's rules apply", lambda: put(node, key.issue(partner), b"b1") == "OK")
-    assert put(node, key.issue(partner), b"a1") == DENIED
+
+
+def test_oidc_rules_follow_their_issuer(make_cluster, key, tmp_path):
+    cluster = make_cluster(1, start=False, tls="0")
+    base, partner = cluster.one.auth_section(), "https://partner.example.com"
+    first = static_section(tmp_path, key, group_roles=["dev=b"])
+    second = static_section(tmp_path, key, issuer=partner, group_roles=["dev=b"])
+    cluster.one.auth_section = lambda: [*base, *first, *second]
+    node = enable_auth(cluster.start().one)
+    set_setting(node, "auth-oidc.group_roles", '["dev=a"]', "--user=root:secret")
+    set_setting(node, "auth-oidc-2.group_roles", '["ops=b"]', "--user=root:secret")
+    revoked, kept = key.issue(partner), key.issue(partner, groups=["ops"])
+
+    for sections in ([*second, *first], second):
+        restart_with_sections(node, [*base, *sections])
+        wait_until("the issuer's setting applies", lambda: put(node, kept, b"b1") == "OK")
+        assert "no rule" in put(node, revoked, b"b1")
+        assert put(node, kept, b"a1") == DENIED
+
+    set_setting(node, "auth-oidc.group_roles", '["ops=a"]', "--user=root:secret")
+    wait_until("the new value applies", lambda: put(node, kept, b"a1") == "OK")
+    run_ctl(node.endpoint, "--user=root:secret", "settings", "reset", "auth-oidc.group_roles")
+    wait_until("the file's rules apply", lambda: put(node, revoked, b"b1") == "OK")
+
+    # Neither command has touched the setting of the other issuer.
+    restart_with_sections(node, [*base, *first])
+    wait_until("the other setting applies", lambda: put(node, key.issue(STATIC), b"a1") == "OK")
+
+
+@pytest.mark.parametrize("remedy", [["reset"], ["set", '["dev=b"]']])
+def test_a_renamed_issuer_admits_nobody_until_its_setting_is_renewed(make_cluster, key, tmp_path, remedy):
+    cluster = make_cluster(1, start=False, tls="0")
+    base, renamed = cluster.one.auth_section(), "https://renamed.example.com"
+    cluster.one.auth_section = lambda: [*base, *static_section(tmp_path, key, group_roles=["dev=b"])]
+    node = enable_auth(cluster.start().one)
+    set_setting(node, "auth-oidc.group_roles", '["ops=b"]', "--user=root:secret")
+
+    restart_with_sections(node, [*base, *static_section(tmp_path, key, issuer=renamed, group_roles=["dev=b"])])
+
+    def is_suspended():
+        result = put(node, key.issue(renamed), b"b1")
+        assert result != "OK"
+        return "cannot apply a cluster setting" in result
+
+    wait_until("the refusal", is_suspended, interval=0.002)
     listed = run_ctl(node.endpoint, "--user=root:secret", "settings", "list")
-    assert listed.count("cannot apply the setting auth-oidc") == 2
+    assert "former.auth-oidc.group_roles" in listed and "refuses" in listed
+    run_ctl(node.endpoint, "--user=root:secret", "settings", remedy[0], "auth-oidc.group_roles", *remedy[1:])
+    wait_until("the issuer is accepted", lambda: put(node, key.issue(renamed), b"b1") == "OK")
 
 
 def test_refusals_leak_no_secret_and_no_control_character(make_cluster):

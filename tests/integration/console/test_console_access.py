@@ -101,5 +101,6 @@ def test_an_external_user_sees_one_prefix_and_no_mapping_rule(make_cluster, tmp_
             assert call(path, {"text": b"/"}, lifetime_s=-3600).status == 401
         report = call("cluster/inspect", {}).json["members"][0]
         for inventory in (report, send(node.endpoint, "/keyway/plugins", method="GET").json):
-            assert f"{issuer.url}/other?***" in json.dumps(inventory["plugins"])
+            assert "auth-oidc" in json.dumps(inventory["plugins"])
+            assert issuer.url not in json.dumps(inventory["plugins"])
             assert "concealed" not in json.dumps(inventory)

@@ -374,8 +374,20 @@ def test_keywayctl_serves_a_cluster_that_requires_certificates(make_cluster):
         )
 
 
-def test_a_browsers_certificate_names_the_caller_only_in_the_console(make_cluster):
+def test_a_proxys_certificate_gives_its_visitors_no_rights(make_cluster):
     cluster = make_cluster(1, pki=pki.session(), observers=CONSOLE)
+    node, tls = cluster.one, cluster.client_files.context()
+    node.client.put(b"k", b"secret")
+    require_login(node.client)
+
+    assert "user" not in send(node.endpoint, "/ui/api/keyway/whoami", {}, tls=tls).json
+    for path, request in (("kv/range", {"key": b"k"}), ("kv/txn", PUT), ("keyway/backup", {})):
+        assert b"user name is empty" in send(node.endpoint, f"/ui/api/{path}", request, tls=tls).body
+
+
+def test_a_browsers_certificate_names_the_caller_only_in_a_console_that_allows_it(make_cluster):
+    options = ["console_certificate_login = true"]
+    cluster = make_cluster(1, pki=pki.session(), observers=CONSOLE, api_options=options)
     node, tls = cluster.one, cluster.client_files.context()
     require_login(node.client)
 

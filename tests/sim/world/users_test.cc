@@ -111,6 +111,16 @@ class UsersInCluster {
                                [&] { return get.answers + backup.answers + hash.answers == 3; }));
     return int{get.is_ok()} + int{backup.is_ok()} + int{hash.is_ok()};
   }
+  // Returns whether the member takes the user for an administrator in a diagnosis.
+  bool MayDiagnoseAsAdministrator(size_t node, std::string_view by) {
+    Asked<kw_rule_request> limits(KW_REQ_RULE_LIST);
+    limits.request.rule_kind = KW_RULE_LIMIT;
+    limits.get()->flags = KW_REQ_SERIALIZABLE;
+    limits.get()->caller = CallerOf(by);
+    cluster_.Submit(node, limits.get());
+    KW_CHECK(cluster_.RunUntil(cluster_.scheduler().now_ns() + 60 * kSecond, [&] { return limits.answers == 1; }));
+    return limits.is_ok();
+  }
   void SetAdministrator(std::string_view user, bool is_admin, size_t node) {
     Asked<kw_user_request> change(is_admin ? KW_REQ_USER_GRANT_ROLE : KW_REQ_USER_REVOKE_ROLE);
     change.request.name = ToSlice(user);
@@ -323,6 +333,27 @@ TEST(Users, AMemberThatKnowsItIsBehindGrantsNothingAfterItLosesTheLeader) {
   EXPECT_EQ(users.cluster().failure(), "");
 }
 
+TEST(Users, AMemberThatRestartsAloneServesNoDataUntilItHasAQuorum) {
+  UsersInCluster users(1);
+  users.SetAdministrator("alice", true, 0);
+  users.Pass(2 * kSecond);
+  users.cluster().KillMachine(2, /*power_loss=*/false);
+  users.Pass(3 * kSecond);
+  users.SetAdministrator("alice", false, 0);
+  for (const size_t slot : {0, 1}) users.cluster().KillMachine(slot, /*power_loss=*/false);
+
+  ASSERT_TRUE(users.cluster().StartAlone(2));
+  users.Pass(60 * kSecond);
+  EXPECT_EQ(users.CountLocalSuccesses(2, "alice"), 0);
+  EXPECT_EQ(users.CountLocalSuccesses(2, "root"), 0);
+
+  ASSERT_TRUE(users.cluster().StartAlone(0));
+  users.Pass(10 * kSecond);
+  EXPECT_EQ(users.CountLocalSuccesses(2, "alice"), 0);
+  EXPECT_EQ(users.CountLocalSuccesses(2, "root"), 3);
+  EXPECT_EQ(users.cluster().failure(), "");
+}
+
 // The power fails as soon as the member has applied the revocation, and it restarts without a quorum.
 TEST(Users, AChangeThatAMemberHasAppliedSurvivesItsCrash) {
   for (uint64_t seed = 1; seed <= 6; ++seed) {
@@ -336,8 +367,8 @@ TEST(Users, AChangeThatAMemberHasAppliedSurvivesItsCrash) {
 
     ASSERT_TRUE(users.cluster().StartAlone(node));
 
-    EXPECT_EQ(users.CountLocalSuccesses(node, "alice"), 0);
-    EXPECT_EQ(users.CountLocalSuccesses(node, "root"), 3) << "a recovery needs the backup";
+    EXPECT_FALSE(users.MayDiagnoseAsAdministrator(node, "alice"));
+    EXPECT_TRUE(users.MayDiagnoseAsAdministrator(node, "root"));
     EXPECT_EQ(users.cluster().failure(), "");
   }
 }

@@ -290,7 +290,8 @@ async function requestTokens(config, provider, grant, [claim, value]) {
   if (claims[claim] !== value)
     throw new Error(`the ID token belongs to another login, because its ${claim} differs. Try again`);
   const credential = chooseCredential(config, response);
-  const accessLifetimeS = (credential !== response.id_token && Number(response.expires_in)) || Infinity;
+  const expiresInS = Number.parseFloat(response.expires_in);
+  const accessLifetimeS = credential === response.id_token || Number.isNaN(expiresInS) ? Infinity : expiresInS;
   return {
     credential,
     idToken: String(response.id_token),

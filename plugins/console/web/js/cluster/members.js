@@ -125,7 +125,7 @@ function renderPlugin({ id = "", section = "", version = "", options = [] }) {
   const content =
     rows.length > 0
       ? renderTable(["Option", "Value", "Source"], rows)
-      : h("p", { class: "muted padded" }, "This plugin shows no options.");
+      : h("p", { class: "muted padded" }, "This plugin has no options, or you lack the role root.");
   return h("details", {}, summary, content);
 }
 
