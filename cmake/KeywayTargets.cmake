@@ -39,13 +39,8 @@ if(NOT KEYWAY_INSTRUMENTED)  # The sanitizers do not intercept the fortified fun
   add_compile_options("$<$<NOT:$<CONFIG:Debug>>:-U_FORTIFY_SOURCE;-D_FORTIFY_SOURCE=2>")
 endif()
 
-# A libstdc++ that was built for an old glibc, such as conda-forge's, times its waits by the wall clock. Setting that
-# clock back would then stall a node's timers. This macro selects the monotonic clock.
-include(CheckCXXSymbolExists)
-check_cxx_symbol_exists(pthread_cond_clockwait pthread.h KEYWAY_HAS_CLOCKWAIT)
-if(KEYWAY_HAS_CLOCKWAIT)
-  add_compile_definitions(_GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT=1)
-endif()
+include(${CMAKE_SOURCE_DIR}/sdk/cmake/keyway-plugin.cmake)
+add_compile_definitions(${KEYWAY_REQUIRED_DEFINITIONS})
 
 if(KEYWAY_COVERAGE)
   # Relocated counters live in a mapped file, so they survive the `kill -9` with which many tests end a node.

@@ -10,6 +10,8 @@ install(DIRECTORY ${sdk}/include/keyway ${sdk}/cpp/keyway DESTINATION include CO
 write_basic_package_version_file(keyway-config-version.cmake COMPATIBILITY SameMajorVersion ARCH_INDEPENDENT)
 install(FILES keyway-config.cmake keyway-plugin.cmake ${CMAKE_CURRENT_BINARY_DIR}/keyway-config-version.cmake
   DESTINATION lib/cmake/keyway COMPONENT sdk)
+list(TRANSFORM KEYWAY_REQUIRED_DEFINITIONS PREPEND -D OUTPUT_VARIABLE required_flags)
+list(JOIN required_flags " " required_flags)
 configure_file(keyway.pc.in keyway.pc @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/keyway.pc DESTINATION lib/pkgconfig COMPONENT sdk)
 

@@ -626,6 +626,13 @@ def test_a_new_authenticator_knows_who_shows_a_token(start, language, tmp_path):
     node.wait_for_log("the token is not in the token file")
 
 
+def test_a_new_plugin_times_its_waits_by_the_monotonic_clock(built, sdk):
+    imports = subprocess.check_output(["nm", "-D", "--undefined-only", built["auth", "cpp"]], text=True)
+
+    assert "pthread_cond_clockwait" in imports and "pthread_cond_timedwait" not in imports
+    assert "-D_GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT=1" in (sdk / "lib/pkgconfig/keyway.pc").read_text()
+
+
 @of_kind("auth")
 def test_a_new_authenticator_follows_its_file(start, language, tmp_path):
     tokens = tmp_path / "tokens"
