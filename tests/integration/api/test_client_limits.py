@@ -46,7 +46,7 @@ def start_put(client, key, timeout=120):
 
 def block_prefix(node, *flags):
     """Puts the rule for /slow/ so deep into debt that its requests wait for as long as it exists."""
-    ctl(node, "limit", "set", "--prefix=/slow/", "--bytes=1", *flags)
+    ctl(node, "limit", "set", "--prefix=/slow/", "--bytes=1B", *flags)
     wait_for_metric(node, "keyway_admission_rules", 1)
     node.client.put(b"/slow/debt", b"v" * 3000)
 
@@ -123,7 +123,7 @@ def test_top_merges_the_members_and_a_limit_reaches_all_of_them(start):
         top["total"]["requests"]
     )
 
-    ctl(a, "limit", "set", "--address=127.1.2.3/8", "--bytes=1")
+    ctl(a, "limit", "set", "--address=127.1.2.3/8", "--bytes=1B")
     wait_for_metric(b, "keyway_admission_rules", 1)
     b.client.put(b"debt", b"v" * 3000)
     waiting = start_put(b.client, b"key")
@@ -285,7 +285,7 @@ def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(make_cluster):
     node.client.put(b"/slow/debt", b"v" * 3000)
     waiting = start_put(node.client, b"/slow/1")
     wait_for_metric(node, WAITING, 1)
-    ctl(node, "limit", "set", "--prefix=/slow/", "--bytes=1", "--expires=1s")
+    ctl(node, "limit", "set", "--prefix=/slow/", "--bytes=1B", "--expires=1s")
     clock.advance(3600)
     waiting.result()
     node.client.put(b"/slow/debt", b"v" * 3000)
@@ -313,7 +313,7 @@ def test_a_restored_cluster_enforces_the_rules(start, make_cluster, label, tmp_p
 
 def test_a_slowed_watch_loses_no_event(start):
     node = start(1).one
-    ctl(node, "limit", "set", "--address=127.0.0.1", "--prefix=/w/", "--bytes=1")
+    ctl(node, "limit", "set", "--address=127.0.0.1", "--prefix=/w/", "--bytes=1B")
     ctl(node, "limit", "set", "--prefix=/w/key", "--exempt")
     wait_for_metric(node, "keyway_admission_rules", 2)
     responses, requests = open_watch(node.client, b"/w/")
@@ -344,7 +344,7 @@ def test_only_root_sees_clients_and_a_limit_spares_renewals_health_and_administr
         interval=0.3,
     )
 
-    ctl(node, ROOT, "limit", "set", "--for-user=root", "--bytes=1")
+    ctl(node, ROOT, "limit", "set", "--for-user=root", "--bytes=1B")
     wait_for_metric(node, "keyway_admission_rules", 1)
     ctl(node, ROOT, "get", "/app/large")
     request = rpc.RangeRequest(key=b"/app/large").SerializeToString()

@@ -205,7 +205,7 @@ def answer_on_a_terminal(node: Any, answer: bytes, *arguments: str) -> tuple[int
 def test_a_risky_change_asks_on_a_terminal_and_warns_a_script(start: Start) -> None:
     node = start(1).one
     node.client.put(b"/t/a/1", b"v" * 100_000)
-    quota = ("settings", "set", "limits.quota_bytes", "8")
+    quota = ("settings", "set", "limits.quota_bytes", "8B")
     code, text = answer_on_a_terminal(node, b"n\n", *quota)
     assert (code, "NOSPACE" in text, "Nothing was changed" in text) == (1, True, True)
     node.client.put(b"/t/a/2", b"v")
@@ -228,7 +228,7 @@ def test_a_risky_change_asks_on_a_terminal_and_warns_a_script(start: Start) -> N
             "--for-user is empty",
         ),
         (("limit", "set", "--prefix=/a/", "--priority=low"), "drops its request rate, expiry"),
-        (quota, "Is the unit missing?"),
+        (quota, "raises the NOSPACE alarm"),
     ]:
         errors = run_ctl(node, *arguments).stderr
         assert warning in errors if warning else errors == "", arguments

@@ -116,7 +116,8 @@ def test_a_heavy_prefix_is_found_limited_and_released(page, node):
     click(page, "Change: prefix /noisy/<b>\\\\/")
     dialog.get_by_label("Bytes per second").fill("2")
     click(dialog, "Save")
-    expect(dialog).to_contain_text("Is the unit missing?")
+    expect(dialog).to_contain_text("2 is ambiguous")
+    dialog.get_by_label("Bytes per second").fill("2MiB")
     dialog.get_by_label("Block these requests entirely").check()
     click(dialog, "Save")
     expect(dialog).to_contain_text("blocks the prefix for all clients")
@@ -248,7 +249,7 @@ def test_a_quota_is_added_changed_and_removed(page, node):
     expect(dialog).to_contain_text("Enter a number of keys, a size or both")
     dialog.get_by_label("Size").fill("8")
     click(dialog, "Save")
-    expect(dialog).to_contain_text("Nothing was changed yet")
+    expect(dialog).to_contain_text("8 is ambiguous")
     assert list_quotas() == []
     dialog.get_by_label("Size").fill("1.5 MiB")
     click(dialog, "Save")

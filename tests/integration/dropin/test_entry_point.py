@@ -28,7 +28,9 @@ IN_CONTAINER = (
         ("ETCD_NAME", False),
     ],
 )
-def test_ignored_tls_variables_stop_the_start(tmp_path: pathlib.Path, variable: str, is_refused: bool) -> None:
+def test_ignored_tls_variables_stop_the_start(
+    tmp_path: pathlib.Path, variable: str, is_refused: bool
+) -> None:
     entry_point = tmp_path / "keyway-entrypoint"
     entry_point.symlink_to(paths.BUILD / "bin" / "keyway-etcd")
     command = ["unshare", "--mount", "sh", "-ec", IN_CONTAINER, str(entry_point)]

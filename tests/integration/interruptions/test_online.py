@@ -397,7 +397,9 @@ TABLE = {
         Failover, "west:status west:promote", {"same": None, "later_outage": "west:promote"}
     ),
     "rejoin": Procedure(Rejoin, "west:status east:status east:read east:rejoin", {"same": None}),
-    "rewind": Procedure(Rewind, "Txn-1 Txn-2", {"same": None, "same_and_writes": None, "same_and_deletes": None}),
+    "rewind": Procedure(
+        Rewind, "Txn-1 Txn-2", {"same": None, "same_and_writes": None, "same_and_deletes": None}
+    ),
 }
 # These points are not in the table, because their outcome differs once the request is applied.
 EXTRA_POINTS = [("rejoin", "east:rejoin", "in-flight", "west_lost")]

@@ -44,8 +44,10 @@ def test_mistyped_times_and_paths_are_explained(node, folder, tmp_path):
     members = "--initial-cluster=default=http://127.0.0.1:1,b=http://127.0.0.1:2"
     key = f"--encryption-key-file={node.cluster.master_key_file}"
     restore = ("snapshot", "restore", folder, members, key, "-w", "json")
-    first = run_ctl(node, *restore, "--time=0s", "--data-dir", tmp_path / "first")
-    time = re.search(r"separate clusters\. Use --time (\S+Z)", first.stderr)[1]
+    restore += ("--allow-clear-text",)
+    refused = run_ctl(node, *restore, "--time=0s", "--data-dir", tmp_path / "first", code=128)
+    time = re.search(r"separate clusters\. Give every member --time (\S+Z)", refused.stderr)[1]
+    first = run_ctl(node, *restore, "--time", time, "--data-dir", tmp_path / "first")
     second = run_ctl(node, *restore, "--time", time, "--data-dir", tmp_path / "second")
     assert "separate clusters" not in second.stderr
     assert json.loads(first.stdout)["revision"] == json.loads(second.stdout)["revision"]

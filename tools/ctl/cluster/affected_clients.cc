@@ -55,7 +55,8 @@ std::string FormatAffectedRows(const keywaypb::TopResponse& top, const keywaypb:
 void ShowAffectedClients(const Context& context, const keywaypb::LimitSelector& selector) {
   keywaypb::TopRequest request;
   request.set_limit(kAffectedRowsMax);
-  request.set_order(selector.prefix().empty() ? keywaypb::TopRequest::CONNECTIONS : keywaypb::TopRequest::REQUESTS);
+  request.set_order(selector.prefix().empty() ? keywaypb::TopRequest::CONNECTIONS
+                                              : keywaypb::TopRequest::REQUESTS);
   request.set_key_prefix(selector.prefix());
   keywaypb::TopResponse top;
   Client client(LimitQuorumWait(context));

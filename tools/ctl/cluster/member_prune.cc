@@ -172,12 +172,11 @@ int RunMemberPrune(const Context& context, const PruneFlags& flags) {
 
 void AddPruneCommand(Command* member, const Context* context) {
   auto flags = std::make_shared<PruneFlags>();
-  Command* const prune = member
-      ->Add("prune", "Remove all members except the named ones, one at a time",
-            [=](const Arguments& words) {
-              if (!words.empty()) return Fail(kBadArguments, "member prune takes no arguments; use --keep");
-              return RunMemberPrune(*context, *flags);
-            });
+  Command* const prune = member->Add(
+      "prune", "Remove all members except the named ones, one at a time", [=](const Arguments& words) {
+        if (!words.empty()) return Fail(kBadArguments, "member prune takes no arguments; use --keep");
+        return RunMemberPrune(*context, *flags);
+      });
   AddYesFlag(prune, &flags->is_confirmed)
       ->Add("keep", &flags->keep,
             "Names of the members that remain, separated by commas. Names of no member are ignored. Sites "

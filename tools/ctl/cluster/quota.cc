@@ -72,7 +72,8 @@ int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments
                 "quota set needs --keys or --bytes above 0. To lift a quota, use `quota remove`");
   }
   if (context.flags.write_out == "fields") return FailForm(context.flags);
-  if (!ConfirmLiteralWildcard(arguments[0], "Use --each-child to limit each child of a prefix", flags.is_confirmed))
+  if (!ConfirmLiteralWildcard(arguments[0], "Use --each-child to limit each child of a prefix",
+                              flags.is_confirmed))
     return Fail(kError, kUnconfirmedText);
   keywaypb::SetQuotaRequest request;
   request.set_prefix(arguments[0]);
@@ -85,7 +86,8 @@ int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments
   keywaypb::LimitSelector selector;
   selector.set_prefix(arguments[0]);
   const auto show = [&] { ShowAffectedClients(context, selector); };
-  if (const int code = CallChecked(&client, kSetQuota, request, &response, flags.is_confirmed, show); code != kOk)
+  if (const int code = CallChecked(&client, kSetQuota, request, &response, flags.is_confirmed, show);
+      code != kOk)
     return FailQuotaCall(code, client);
   std::vector<std::string> limits;
   if (flags.keys != 0) limits.push_back(std::to_string(flags.keys) + (flags.keys == 1 ? " key" : " keys"));

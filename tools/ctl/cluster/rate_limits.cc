@@ -179,7 +179,8 @@ int RunLimitSet(const Context& context, const LimitFlags& flags, Command* comman
   }
   if (context.flags.write_out == "fields") return FailForm(context.flags);
   if (!ConfirmEmptySelectors(flags, command)) return Fail(kError, kUnconfirmedText);
-  if (!ConfirmLiteralWildcard(flags.prefix, "A prefix already matches all keys that begin with it", flags.is_confirmed))
+  if (!ConfirmLiteralWildcard(flags.prefix, "A prefix already matches all keys that begin with it",
+                              flags.is_confirmed))
     return Fail(kError, kUnconfirmedText);
   limit->set_requests_per_second(static_cast<uint64_t>(flags.requests));
   limit->set_bytes_per_second(static_cast<uint64_t>(bytes));

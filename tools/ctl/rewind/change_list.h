@@ -19,7 +19,7 @@ struct KeyChange {
   // lease now.
   enum Kind : uint8_t { kCreate, kChange, kDelete, kSkip, kLeased, kKindCount };
   struct Head {
-    int64_t mod_revision = 0;  // The key must still have it. 0 means that the key must not exist.
+    int64_t mod_revision = 0;   // The key must still have it. 0 means that the key must not exist.
     int64_t seen_revision = 0;  // The revision at which the plan read the key, or found it absent.
     int64_t lease = 0;
     Kind kind = kCreate;

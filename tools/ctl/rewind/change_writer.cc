@@ -250,8 +250,8 @@ class ChangeWriter {
 
 }  // namespace
 
-Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases,
-                   DeletionWatch* deletions, RewindResult* result) {
+Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, DeletionWatch* deletions,
+                   RewindResult* result) {
   const ChangeCounts& counts = changes.counts();
   ChangeWriter writer(client,
                       counts[KeyChange::kCreate] + counts[KeyChange::kChange] + counts[KeyChange::kDelete],

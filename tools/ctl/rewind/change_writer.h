@@ -28,8 +28,8 @@ struct RewindResult {
 // space come first, so that a quota that held the earlier state admits it again. It names each conflict on standard
 // error. It stops at the first key that the cluster refuses, and at SIGINT or SIGTERM. `result` is valid in any case.
 // `deletions` must start no later than the plan.
-Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases,
-                   DeletionWatch* deletions, RewindResult* result);
+Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, DeletionWatch* deletions,
+                   RewindResult* result);
 
 // After a complete WriteChanges(), counts the written keys under `prefix` that no longer exist, and names them on standard
 // error.

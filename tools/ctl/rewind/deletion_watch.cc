@@ -37,7 +37,8 @@ int DeletionWatch::CatchUp(int64_t revision, int64_t own_revision) {
   const Deadline deadline = client_->Timeout();
   while (create_.start_revision() <= revision) {
     const Deadline now = std::chrono::steady_clock::now();
-    if (const int code = client_->SleepUntil(now); code != kOk) return code;  // This only checks for a signal.
+    if (const int code = client_->SleepUntil(now); code != kOk)
+      return code;  // This only checks for a signal.
     if (now >= deadline) return Abandon({RpcStatus::kDeadlineExceeded, ""});
     etcdserverpb::WatchResponse response;
     if (!stream_->Receive(&response, now + kDeletionProgressInterval)) {

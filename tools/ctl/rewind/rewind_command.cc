@@ -35,8 +35,8 @@ namespace keyway::ctl {
 namespace {
 
 constexpr uint64_t kPreviewKeysMax = 50;  // For each kind of change.
-constexpr std::array<const char*, KeyChange::kKindCount> kChangeVerbs = {"create", "change", "delete",
-                                                                         "skip", "skip"};
+constexpr std::array<const char*, KeyChange::kKindCount> kChangeVerbs = {"create", "change", "delete", "skip",
+                                                                         "skip"};
 // Kubernetes' garbage collector acts on a new object within this time.
 constexpr std::chrono::seconds kKubernetesSettleTime(3);
 
@@ -93,9 +93,10 @@ Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
                                ", so the copy would replace the original keys. Choose another prefix"};
   }
   if (scope.prefix.ends_with('/') && !scope.to_prefix.ends_with('/') && !scope.is_missing_only) {
-    return {kBadArguments, "the prefix ends with a slash, but --to-prefix does not, so the rewind would delete "
-                           "all other keys that start with " +
-                               Quoted(scope.to_prefix) + ". Add the slash, or add --missing-only"};
+    return {kBadArguments,
+            "the prefix ends with a slash, but --to-prefix does not, so the rewind would delete "
+            "all other keys that start with " +
+                Quoted(scope.to_prefix) + ". Add the slash, or add --missing-only"};
   }
   return {};
 }

@@ -86,7 +86,8 @@ export async function planRewind(prefix, revision, isMissingOnly, signal) {
  * @param {Step} step
  * @param {DeletionWatch | null} deletions
  */
-const findDeletion = ({ key, current }, deletions) => (current ? 0n : (deletions?.findLastDeletion(key) ?? 0n));
+const findDeletion = ({ key, current }, deletions) =>
+  current ? 0n : (deletions?.findLastDeletion(key) ?? 0n);
 
 /**
  * Writes nothing if one of the keys has changed, or one of the leases has ended, since the plan was made.
