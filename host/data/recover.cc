@@ -55,6 +55,7 @@ void Say(const core::RecoveryPlan& plan) {
   Say("unconfirmed_entries", std::to_string(plan.unconfirmed_entries));
   Say("keys", std::to_string(plan.keys));
   Say("leases", std::to_string(plan.leases));
+  Say("users_roles_and_rules", std::to_string(plan.users_roles_and_rules));  // tools/ctl/setup/install.sh reads it.
   Say("revisions", std::to_string(plan.revisions));
   Say("keys_lost", std::to_string(plan.loss.keys));
   Say("revisions_lost", std::to_string(plan.loss.revisions));

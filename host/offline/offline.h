@@ -43,6 +43,8 @@ struct RecoveryPlan {
   uint64_t term = 0, index = 0;
   uint64_t unconfirmed_entries = 0;  // Another leader may have replaced this many of the last entries.
   uint64_t keys = 0, revisions = 0, leases = 0;  // What is kept.
+  uint64_t users_roles_and_rules =
+      0;  // With the revision and the leases, this shows whether anything was written.
   DataLoss loss;
   bool is_whole = true;                 // No acknowledged write can be missing.
   bool needs_copy = false;              // The store is damaged, so the result goes into a new one.

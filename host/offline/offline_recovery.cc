@@ -242,6 +242,10 @@ bool OfflineRecovery::Load(std::string* error) {
   plan_.revisions += static_cast<uint64_t>(plan_.revision - stored_.revision);
   plan_.keys = state.mvcc->key_count();
   plan_.leases = state.leases->count();
+  plan_.users_roles_and_rules = state.users.users().size() + state.users.roles().size();
+  for (const auto& [kind, rules] : state.rules.by_kind()) {
+    if (kind != KW_RULE_HISTORY) plan_.users_roles_and_rules += rules.size();  // Every cluster has a history.
+  }
   return true;
 }
 

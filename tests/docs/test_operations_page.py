@@ -49,7 +49,7 @@ def promote(machine, example_id, member, address):
 
 def follow_cluster_page(machine):
     machine.run("systemctl stop keyway")
-    machine.run("rm -r /var/lib/keyway/*")
+    machine.run("mv /var/lib/keyway/*")
     start_three_members(machine)
     machine.run("keywayd --config")
     machine.run("systemctl start keyway")

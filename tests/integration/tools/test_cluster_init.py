@@ -11,8 +11,12 @@ import pytest
 
 from harness import paths
 from harness.admin_machine import AdminMachine
+from harness.cluster import free_port
+from harness.ctl import run_keywayctl
+from harness.launcher import Launched
 
 INSTALL = "ssh root@10.0.0.1 sh < keyway-cluster/members/10.0.0.1/install.sh"
+REPLACE = INSTALL.replace(" sh <", " sh -s -- --replace <")
 
 
 @pytest.fixture
@@ -165,7 +169,7 @@ def test_refused_commands_change_nothing(admin):
 
 
 def test_names_and_paths_stay_text(admin):
-    user, data = "a'b\"$(touch x) `touch x` é:{token}", '/var/lib/keyway/$(touch x) "{name}@NAME@\\'
+    user, data = "a'b\"$(touch x) `touch x` é:{token}", '/var/lib/keyway/`touch x` $$ "{name}@NAME@\\'
     admin.check(f"keywayctl cluster init 10.0.0.1 --data-dir {shlex.quote(data)}")
     admin.check(f"keywayctl cluster add-client {shlex.quote(user)}; {INSTALL}")
 
@@ -187,7 +191,8 @@ def test_the_install_script_keeps_data_and_edits(admin):
     shutil.copy(paths.ROOT / "packaging/keyway.toml", host / "etc")
     admin.check("keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3")
 
-    assert "Moved the previous data" in admin.check(INSTALL)
+    assert "--replace" in admin.run(INSTALL).stdout  # Nothing shows that this store is unused.
+    assert "Moved the previous data" in admin.check(REPLACE)
     assert [path.read_text() for path in host.glob("data/before-cluster-*/storage/file")] == ["old keys"]
 
     (host / "data/storage").mkdir()
@@ -199,7 +204,71 @@ def test_the_install_script_keeps_data_and_edits(admin):
     members = tomllib.loads(config.read_text())["cluster"]["members"]
     assert len(members) == 4 and members["d"] == f"https://[::1]:{admin.peer_port}"
     assert config.read_text().endswith("# edited\n") and (host / "data/storage").is_dir()
-    assert (host / "systemctl.log").read_text().split().count("stop") == 1
+    assert (host / "systemctl.log").read_text().split().count("stop") == 2
+
+
+def run_packaged_node(admin, command):
+    """Runs the package's single node on the first host, and one command on it. Returns the host's folder."""
+    host, endpoint = admin.host(1), f"127.0.0.1:{free_port()}"
+    (host / "etc").mkdir(parents=True)
+    text = (paths.ROOT / "packaging/keyway.toml").read_text().replace("/var/lib/keyway", str(host / "data"))
+    (host / "etc/keyway.toml").write_text(
+        text.replace("127.0.0.1:2379", endpoint).replace("2380", str(free_port()))
+    )
+    node = Launched(
+        admin.folder / "node.log", ["--config", str(host / "etc/keyway.toml")], program=paths.KEYWAYD
+    )
+    try:
+        node.wait_ready()
+        run_keywayctl(f"--endpoints={endpoint}", *command.split())
+        node.process.terminate()
+        node.wait_exit()
+    finally:
+        node.kill()
+    return host
+
+
+def encrypt_shared_settings(admin):
+    (admin.folder / "master.key").write_text("ab" * 32)
+    append(
+        admin.folder / "keyway-cluster/shared.toml", f"[encryption]\nkey_file = '{admin.folder}/master.key'\n"
+    )
+    admin.check("keywayctl cluster update")
+
+
+def test_an_untouched_packaged_node_needs_no_flag_and_leaves_no_clear_text(admin):
+    host = run_packaged_node(admin, "get key")
+    admin.check("keywayctl cluster init 10.0.0.1")
+    encrypt_shared_settings(admin)
+
+    assert "Started" in admin.check(INSTALL)
+    assert not list((host / "data").iterdir())
+
+
+@pytest.mark.parametrize(
+    "command", ["put key value", "lease grant 600", "role add app", "settings set limits.txn_ops_max 500"]
+)
+def test_a_packaged_node_that_has_been_written_to_needs_replace(admin, command):
+    host = run_packaged_node(admin, command)
+    admin.check(
+        "keywayctl cluster init 10.0.0.1; keywayctl cluster init 10.0.0.1 --dir moved --data-dir /var/lib/keyway2"
+    )
+
+    for script in (INSTALL, INSTALL.replace("keyway-cluster", "moved")):
+        done = admin.run(script)
+        assert done.returncode == 1 and "--replace" in done.stdout
+    log = host / "systemctl.log"
+    calls = [call for call in (log.read_text().split() if log.exists() else []) if call in ("stop", "start")]
+    assert calls == ([] if command.startswith("put") else ["stop", "start"] * 2)
+    (host / "data/revision-times").unlink(missing_ok=True)  # The store itself decides.
+    assert "--replace" in admin.run(INSTALL).stdout
+    assert read_installed(admin)["node"]["name"] == "default" and (host / "data/storage/data.mdb").exists()
+
+    encrypt_shared_settings(admin)
+    assert "hold old data in clear text" in admin.run(REPLACE).stdout
+    (kept,) = host.glob("data/before-cluster-*")
+    assert (kept.rename(host / "kept") / "storage/data.mdb").exists()
+    assert "Started" in admin.check(INSTALL)
 
 
 def test_the_install_script_refuses_the_wrong_machine(admin):
@@ -227,7 +296,7 @@ def test_a_member_that_was_installed_on_the_wrong_machine_can_be_replaced(admin)
     admin.check("ssh root@10.0.0.1 sh < keyway-cluster/members/10.0.0.2/install.sh")
 
     assert "--replace" in admin.run(INSTALL).stdout
-    assert "Started" in admin.check(INSTALL.replace(" sh <", " sh -s -- --replace <"))
+    assert "Started" in admin.check(REPLACE)
     assert tomllib.loads((admin.host(1) / "etc/keyway.toml").read_text())["node"]["name"] == "127.0.0.1"
 
 
@@ -239,7 +308,7 @@ def test_replacing_a_member_with_invalid_settings_changes_nothing(admin):
     append(admin.folder / "keyway-cluster/shared.toml", f"[encryption]\nkey_file = '{admin.folder}/typo'\n")
     admin.check("keywayctl cluster update")
 
-    assert "nothing was changed" in admin.run(INSTALL.replace(" sh <", " sh -s -- --replace <")).stdout
+    assert "nothing was changed" in admin.run(REPLACE).stdout
 
     assert (admin.host(1) / "data/storage").is_dir()
     assert (admin.host(1) / "etc/tls/peer-key.pem").read_text() == key
@@ -274,7 +343,7 @@ def test_the_install_script_refuses_a_configuration_that_the_service_does_not_re
     (admin.folder / "bin/systemctl").write_text(
         '#!/bin/sh\necho "--config $HOST_ROOT/etc/other/keyway.toml"\n'
     )
-    assert "Started" in admin.check(INSTALL)
+    assert "Started" in admin.check(REPLACE)
 
 
 @pytest.mark.parametrize("edit", ["", '[cache]\nbytes = "1GiB"\n'])

@@ -6,7 +6,7 @@
 #     ssh root@HOST sh < install.sh
 #     ssh root@HOST sh -s -- OPTION < install.sh
 #
-#     --replace           Stop another member that this machine runs, and set its data aside.
+#     --replace           Stop another member or a single node in use on this machine, and set its data aside.
 #     --discard-edits     Install the shared settings even if keyway.toml was edited on this machine.
 #
 # A later run updates the certificates, the member list, the site and role, and the shared settings. It never changes the
@@ -30,7 +30,7 @@ shared_config=@CONFIG@
 config=$config_dir/keyway.toml
 # The last shared settings that this machine had. A difference from this file is a local edit.
 baseline=$config_dir/keyway.toml.shared
-invalid_settings_hint="Copy a missing file, such as the master key, to this machine, install a missing plugin's \
+invalid_settings_hint="Follow the advice above, copy a missing file to this machine, install a missing plugin's \
 package, or correct shared.toml and run \`keywayctl cluster update\`. Then run this script again."
 
 fail() { printf 'Error: %s\n' "$*" >&2; exit 1; }
@@ -209,7 +209,59 @@ Also set this option in [cluster]: $standbys}"
   fi
 }
 
-set_old_files_aside() {
+refuse_without_replace() {
+  fail "$1. Nothing was changed. Check that this is the right machine. To stop that member and set its data aside," \
+    "run the script as: ssh root@HOST sh -s -- --replace < install.sh"
+}
+
+has_files() { [ -n "$(ls -A "$1" 2> /dev/null)" ]; }
+
+# Prints the data directories with a store or a log that the installation would take out of service, one on each line.
+list_used_directories() {
+  old_dir=$(sed -n "s/^[[:space:]]*data_dir[[:space:]]*=[[:space:]]*[\"']\([^\"']*\).*/\1/p" "$config" 2> /dev/null) || true
+  printf '%s\n' "${old_dir:-$data_dir}" "$data_dir" | sort -u | while IFS= read -r directory; do
+    if has_files "$directory/storage" || has_files "$directory/log" || [ -e "$directory/proxy" ]; then
+      printf '%s\n' "$directory"
+    fi
+  done
+}
+
+# Succeeds if the last note of the file revision-times in the directory $1 is later than revision 1. See
+# host/times/time_file.h. A running node saves its notes within a second.
+has_recorded_write() {
+  [ -e "$1/revision-times" ] || return 1
+  sleep 1
+  [ "$(wc -c < "$1/revision-times")" -ge 44 ] &&
+    tail -c 28 "$1/revision-times" | od -An -N8 -tu8 | awk '{ exit $1 <= 1 }'
+}
+
+# Succeeds only if keywayd reads all data of the stopped node in the directory $1, and finds that nobody has written to it.
+is_untouched() {
+  for file in "$1"/storage/removed-* "$1"/log/removed-*; do [ ! -e "$file" ] || return 1; done
+  # Without a confirmation on its input, a recovery only prints what the node holds.
+  [ "$(keywayd --config "$config" --data-dir "$1" --recover < /dev/null 2> /dev/null |
+    grep -cxE 'revision=1|leases=0|users_roles_and_rules=0|is_damaged=0')" = 4 ]
+}
+
+# Stops the packaged node and deletes its empty store, beside which an encrypted member would not start. It fails if the
+# node has been written to. Only a stopped node can be read completely, so keys in use are looked for first.
+discard_untouched_node() {
+  used=$(list_used_directories)
+  [ -n "$used" ] || return 0
+  problem="the cluster would start without the data in $used, which has been written to or cannot be checked"
+  if [ ! -e "$config" ] || [ ! -d "$used" ] || has_recorded_write "$used"; then # Two lines name no directory.
+    refuse_without_replace "$problem"
+  fi
+  was_active=$(systemctl is-active --quiet keyway && echo yes) || true
+  systemctl stop keyway
+  if ! is_untouched "$used"; then
+    [ -z "$was_active" ] || systemctl start --no-block keyway
+    refuse_without_replace "$problem"
+  fi
+  for file in storage log flight-record plugin-fault revision-times cluster-token proxy; do rm -rf "${used:?}/$file"; done
+}
+
+check_data_directory() {
   # Every data directory of Keyway has the file "proxy" or the directory "storage".
   if [ ! -e "$data_dir/proxy" ] && [ ! -d "$data_dir/storage" ]; then
     for file in "$data_dir"/*; do
@@ -217,6 +269,9 @@ set_old_files_aside() {
       fail "the data directory contains $file, which is not Keyway's. Nothing was changed."
     done
   fi
+}
+
+set_old_files_aside() {
   systemctl stop keyway
   stamp=before-cluster-$(date +%Y%m%d-%H%M%S)
   [ ! -e "$config" ] || cp -p "$config" "$config.$stamp"
@@ -281,13 +336,17 @@ install_member() {
   elif [ -e "$config" ] && ! is_set token keyway-default && [ "$option" != --replace ]; then
     problem="$config belongs to another cluster"
     if is_set token "$token"; then problem="this script is for $name, but this machine is another member"; fi
-    fail "$problem. Nothing was changed. Check that this is the right machine. To stop that member and set its" \
-      "data aside, run the script as: ssh root@HOST sh -s -- --replace < install.sh"
+    refuse_without_replace "$problem"
   fi
-  if [ -n "$is_new" ] && [ "$option" = --replace ]; then
-    check_shared_settings || fail "the member was not started, and nothing was changed. $invalid_settings_hint"
+  if [ -n "$is_new" ]; then
+    check_data_directory
+    if [ "$option" = --replace ]; then
+      check_shared_settings || fail "the member was not started, and nothing was changed. $invalid_settings_hint"
+    else
+      discard_untouched_node
+    fi
+    set_old_files_aside
   fi
-  [ -z "$is_new" ] || set_old_files_aside
   (umask 022 && mkdir -p "$config_dir/tls")
   put_tls_files "$config_dir"
   if [ -z "$is_new" ]; then
