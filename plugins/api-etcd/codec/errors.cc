@@ -33,9 +33,11 @@ std::string PercentEncode(std::string_view text) {
   constexpr char kHex[] = "0123456789ABCDEF";
   std::string out;
   out.reserve(text.size());
-  for (const char character : text) {
+  for (const char& character : text) {
     const auto byte = static_cast<uint8_t>(character);
-    if (byte >= 0x20 && byte <= 0x7e && byte != '%') {
+    // HTTP/2 clients drop a header that starts or ends with a space, as a message may after it was cut.
+    const bool is_outer_space = byte == ' ' && (&character == &text.front() || &character == &text.back());
+    if (byte >= 0x20 && byte <= 0x7e && byte != '%' && !is_outer_space) {
       out.push_back(character);
     } else {
       out.push_back('%');

@@ -416,6 +416,7 @@ TEST(Errors, UnknownDetailsKeepTheirOwnTextAndCode) {
   EXPECT_EQ(ToStatus(KW_ABORTED, 0, "own").code, KW_ABORTED);
   EXPECT_EQ(ToStatus(99, 0, "own").code, KW_UNKNOWN);
   EXPECT_EQ(PercentEncode("a%\n\xc3\xa4"), "a%25%0A%C3%A4");
+  EXPECT_EQ(PercentEncode(" a b "), "%20a b%20");
 }
 
 TEST(Methods, AreFoundByPathAndUnknownOnesAreNamedAsGrpcGoDoes) {
