@@ -41,7 +41,9 @@ bool IsInsideDirectory(const std::filesystem::path& path, const std::filesystem:
 bool IsClearDatabase(const std::filesystem::path& path) {
   if (std::error_code ignored; !std::filesystem::is_regular_file(path, ignored)) return false;
   uint32_t magic = 0;
-  std::ifstream(path, std::ios::binary).seekg(bbolt::kHeadBytes).read(reinterpret_cast<char*>(&magic), sizeof magic);
+  std::ifstream(path, std::ios::binary)
+      .seekg(bbolt::kHeadBytes)
+      .read(reinterpret_cast<char*>(&magic), sizeof magic);
   return magic == bbolt::kMagic;
 }
 
@@ -85,7 +87,8 @@ Paths ListPlacesOfDataDirectory(const Config& config, const std::filesystem::pat
   for (const std::filesystem::path& parent : parents) {
     // An adoption keeps etcd's files in removed-0 below member/snap and member/wal.
     for (const char* const name : {"storage", "log", "member/snap", "member/wal"}) {
-      std::ranges::copy(layout::ListEntries(parent / name, entry_names::kSetAsidePrefix), std::back_inserter(places));
+      std::ranges::copy(layout::ListEntries(parent / name, entry_names::kSetAsidePrefix),
+                        std::back_inserter(places));
     }
     places.insert(places.end(), {parent / "storage", parent / "log"});
   }
@@ -196,7 +199,8 @@ std::string FindClearLeftovers(const Config& config) {
   return absl::StrCat(
       "[encryption] is on, but these places hold old data in clear text:", found,
       ". They may hold the only copy of some writes, such as those that a restored backup lacks. "
-      "Move them to a safe place, such as an encrypted disk, or delete them if you no longer need them. Then start "
+      "Move them to a safe place, such as an encrypted disk, or delete them if you no longer need them. Then "
+      "start "
       "again. Nothing was changed");
 }
 

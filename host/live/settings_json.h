@@ -25,7 +25,6 @@ namespace keyway {
 struct ReloadReport {
   uint64_t time_ms = 0;             // Since 1970.
   std::vector<std::string> errors;  // If there are any, nothing has changed.
-  std::vector<std::string> warnings;
   std::vector<OptionChange> applied;
   std::vector<OptionChange> overridden;  // These changed in the file, but a cluster setting overrides them.
 };

@@ -34,7 +34,8 @@ void CheckRestoreDirectories(const Config& config, const PluginSet& plugins,
        "[node] data_dir. Remove the `dir` options, or run `keywayctl snapshot restore` instead"});
 }
 
-void CheckAmbiguousQuantities(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors) {
+void CheckAmbiguousQuantities(const Config& config, const PluginSet& plugins,
+                              std::vector<ConfigError>* errors) {
   const auto review = [&](const std::string& label, const Options& options,
                           std::span<const kw_config_field> fields) {
     for (const kw_config_field& field : fields) {
@@ -80,7 +81,8 @@ void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vecto
   std::vector<ConfigError> warnings = plugins.warnings();
   CheckDeployment(config, plugins.ListenClientUrls(), errors, &warnings);
   CheckMasterKeyFile(config, errors);
-  if (std::string fault = FindClearLeftovers(config); !fault.empty()) errors->push_back({{}, std::move(fault)});
+  if (std::string fault = FindClearLeftovers(config); !fault.empty())
+    errors->push_back({{}, std::move(fault)});
   CheckStartFiles(config, errors, &warnings);
   CheckObserverDirectories(config, plugins,
                            &warnings);  // The service may run as another user than this check.

@@ -17,7 +17,8 @@ void CheckRestoreDirectories(const Config& config, const PluginSet& plugins,
                              std::vector<ConfigError>* errors);
 
 // Adds an error for each duration or size that may be meant in another unit. The plugins must have loaded without errors.
-void CheckAmbiguousQuantities(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors);
+void CheckAmbiguousQuantities(const Config& config, const PluginSet& plugins,
+                              std::vector<ConfigError>* errors);
 
 // Adds a fault for each option `dir` of an observer, such as the audit log, in which this process could not create files.
 void CheckObserverDirectories(const Config& config, const PluginSet& plugins,

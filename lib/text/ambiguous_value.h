@@ -35,13 +35,14 @@ inline std::optional<std::string> FindAmbiguousDuration(std::string_view text) {
 }
 
 // `text` is a valid size, which may be in quotes. A small number without a unit was probably meant to have one.
-inline std::optional<std::string> FindAmbiguousSize(std::string_view text, int64_t bytes, int64_t bare_bytes_min) {
+inline std::optional<std::string> FindAmbiguousSize(std::string_view text, int64_t bytes,
+                                                    int64_t bare_bytes_min) {
   const size_t last = text.find_last_not_of("\"' \t");
   if (bytes == 0 || bytes >= bare_bytes_min || std::isalpha(static_cast<unsigned char>(text[last])) != 0)
     return std::nullopt;
   const std::string number = std::to_string(bytes);
-  return number + " is ambiguous, because it has no unit. Write " + number + "B for bytes, or use a unit such as " +
-         number + "MiB or " + number + "GiB";
+  return number + " is ambiguous, because it has no unit. Write " + number +
+         "B for bytes, or use a unit such as " + number + "MiB or " + number + "GiB";
 }
 
 // Checks a valid value of an option of this type. Paths are left to FindAmbiguousPath().
@@ -74,8 +75,10 @@ inline std::optional<std::string> FindAmbiguousPath(std::string_view value, bool
                               : part.starts_with('~')    ? "put ./ before it"
                                                          : "create it first, and put ./ before it";
   return std::string(value) + " is ambiguous, because \"" + std::string(part) +
-         "\" is not expanded. Write the full path, and move any files that an earlier release has put under the literal "
-         "name. To use that name, " + literal;
+         "\" is not expanded. Write the full path, and move any files that an earlier release has put under "
+         "the literal "
+         "name. To use that name, " +
+         literal;
 }
 
 }  // namespace keyway

@@ -35,7 +35,8 @@ TEST(AmbiguousValue, AVariableInAPathIsANameOnlyIfItExists) {
   EXPECT_FALSE(FindAmbiguousPath(root + "/$DISK/new"));
   EXPECT_FALSE(FindAmbiguousPath("./~/new"));
   EXPECT_FALSE(FindAmbiguousPath("~/key", /*is_path=*/false));
-  for (const std::string& path : {root + "/$OTHER", root + "/$DISK/${POD}", std::string("~"), std::string("$HOME/a")})
+  for (const std::string& path :
+       {root + "/$OTHER", root + "/$DISK/${POD}", std::string("~"), std::string("$HOME/a")})
     EXPECT_TRUE(FindAmbiguousPath(path)) << path;
   EXPECT_TRUE(FindAmbiguousPath("unix://~/socket", /*is_path=*/false));
   std::filesystem::remove_all(root);

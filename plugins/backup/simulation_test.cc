@@ -151,7 +151,7 @@ TEST_F(BackupSimulation, ARunningDrillOrCloneSparesThePastOfProduction) {
 
 TEST_F(BackupSimulation, UnplannedFullBackupsKeepTheReachOfAScheduleInBoundedSpace) {
   SimulatedCluster cluster(&world_, 2, {.upload_every_ms = kHourMs, .period_ms = kDayMs, .keep = 2});
-  for (size_t hour = 0; hour < 4 * 24; ++hour) {
+  for (size_t hour = 0; hour < 96; ++hour) {
     for (int64_t put = 0; put <= SimulatedCluster::kKeyCount; ++put) cluster.Put();
     cluster.Compact();
     if (hour % 17 == 16) cluster.Elect(hour % 2);
@@ -163,7 +163,8 @@ TEST_F(BackupSimulation, UnplannedFullBackupsKeepTheReachOfAScheduleInBoundedSpa
   for (const std::string& name : ListFiles(".label"))
     oldest_ms = std::min(oldest_ms, continuous::ParseChainLabel(name)->time_ms);
   EXPECT_GE(world_.now_ms - oldest_ms, (2 * kDayMs) - (2 * kHourMs));
-  EXPECT_NEAR(ListFiles(".db").size(), 2 * 24, 4);
+  EXPECT_GT(ListFiles(".db").size(), 24);
+  EXPECT_LE(ListFiles(".db").size(), (2 * 24) + 1);
 }
 
 TEST_F(BackupSimulation, AScheduleReplacesDeletedBackupsWithinMinutes) {

@@ -110,7 +110,10 @@ TEST(Retention, AChainFromTheFutureExpiresInItsTurn) {
 
   EXPECT_EQ(ListExpired(chains, kDailyRetention, At(35)), Positions{});
   EXPECT_EQ(ListExpired(chains, kDailyRetention, At(36)), (Positions{0, 1}));
-  EXPECT_EQ(ListExpired(chains, kKeepTwo, At(19)), (Positions{0, 1}));
+  // A schedule cannot tell how long that chain has lasted, and waits for one more.
+  EXPECT_EQ(ListExpired(chains, kKeepTwo, At(19)), Positions{0});
+  chains.push_back(MakeChains({0, 6, 12, 18, 24}).back());
+  EXPECT_EQ(ListExpired(chains, kKeepTwo, At(25)), (Positions{0, 1, 2}));
 }
 
 TEST(Retention, ChainsOfRevisionsThatWereRolledBackReplaceNoNewerChain) {

@@ -35,7 +35,8 @@ RetainedChain* FindReplacement(std::span<RetainedChain> chains, size_t at, const
     if (i != at && (!chain.has_base || chain.label.cluster == 0 || chain.label.time_ms <= old_ms)) continue;
     if (later != nullptr) {
       const int64_t step_ms = std::max<int64_t>(later->clock_offset_ms - chain.clock_offset_ms, 0);
-      span_ms += std::clamp<int64_t>(later->label.time_ms - chain.label.time_ms - step_ms, 0, options.period_ms);
+      span_ms +=
+          std::clamp<int64_t>(later->label.time_ms - chain.label.time_ms - step_ms, 0, options.period_ms);
     }
     later = &chain;
     const int64_t age_ms = std::min(now.mono_ms - chain.begun_ms, now.wall_ms - chain.label.time_ms);

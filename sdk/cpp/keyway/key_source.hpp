@@ -182,8 +182,8 @@ class KeySource {
   }
 
   // The child gets default signal handling, and its own process group so that a timeout also ends its children.
-  static int Spawn(const std::vector<std::string>& words, const std::vector<std::string>& variables, int output,
-                   pid_t* child) {
+  static int Spawn(const std::vector<std::string>& words, const std::vector<std::string>& variables,
+                   int output, pid_t* child) {
     SpawnOptions options;
     options.variables = variables;
     options.input = SpawnOptions::kNullDevice;

@@ -106,15 +106,21 @@ def test_a_base_file_is_refused(tmp_path: pathlib.Path) -> None:
 
 
 def test_etcds_programs_take_such_paths_as_they_are_written(tmp_path: pathlib.Path) -> None:
+    for name in ("etcdctl", "etcdutl"):
+        (tmp_path / name).symlink_to(paths.KEYWAYCTL)
     url, peer_url = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
-    flags = [f"--listen-client-urls={url}", f"--listen-peer-urls={peer_url}", f"--initial-cluster=default={peer_url}"]
+    flags = [
+        f"--listen-client-urls={url}",
+        f"--listen-peer-urls={peer_url}",
+        f"--initial-cluster=default={peer_url}",
+    ]
     member = Launched(tmp_path / "node.log", [*flags, "--data-dir=~/first", "--wal-dir=$DISK/wal"])
     try:
         member.wait_ready()
-        run_for_errors(tmp_path, paths.BUILD / "bin/etcdctl", f"--endpoints={url}", "snapshot", "save", "~/a.db")
+        run_for_errors(tmp_path, tmp_path / "etcdctl", f"--endpoints={url}", "snapshot", "save", "~/a.db")
     finally:
         member.kill()
-    run_for_errors(tmp_path, paths.BUILD / "bin/etcdutl", "snapshot", "restore", "~/a.db", "--data-dir=~/second")
+    run_for_errors(tmp_path, tmp_path / "etcdutl", "snapshot", "restore", "~/a.db", "--data-dir=~/second")
 
     for place in ("~/first/storage", "$DISK/wal", "~/second/storage"):
         assert any((tmp_path / place).iterdir())

@@ -64,7 +64,14 @@ def test_a_member_without_a_key_or_with_the_option_keeps_its_limit(make_cluster,
 def test_keywayctl_does_not_dump(make_cluster, tmp_path):
     node = make_cluster(1, tls="0", encryption="1").one
     os.mkfifo(tmp_path / "key")
-    command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "snapshot", "save", "a.db", "--encryption-key-file=key"]
+    command = [
+        paths.KEYWAYCTL,
+        f"--endpoints={node.endpoint}",
+        "snapshot",
+        "save",
+        "a.db",
+        "--encryption-key-file=key",
+    ]
 
     with subprocess.Popen(command, cwd=tmp_path) as process, (tmp_path / "key").open("w") as pipe:
         pipe.write(node.cluster.master_key_file.read_text())

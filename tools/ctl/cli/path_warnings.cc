@@ -32,6 +32,7 @@ std::vector<std::string> ListFlagTexts(const Command::Flag& flag) {
 }
 
 std::optional<std::string> JudgeTypedPath(std::string_view text, bool is_path) {
+  if (text.starts_with("s3://")) return std::nullopt;  // An existing object has no other spelling.
   return RunsAsEtcdTool() ? FindPathWarning(text, is_path) : FindAmbiguousPath(text, is_path);
 }
 

@@ -24,7 +24,6 @@
 #include "host/common/directory_swap.h"
 #include "commands.h"
 #include "etcd/auth.pb.h"
-#include "cli/duration_warning.h"
 #include "cli/etcd_names.h"
 #include "host/common/installation.h"
 #include "host/common/member_summary.h"
@@ -748,7 +747,6 @@ std::string ParseRestoreTarget(Command* command, const RestoreTargetFlags& flags
   }
   if (!command->IsSet("time")) return "";
   if (target->revision != 0) return "--time and --revision cannot be combined";
-  if (IsAge(flags.time)) WarnIfAmbiguous(flags.time);
   return ParsePointInTime(flags.time, ReadWallClockMs(), &target->time_ms.emplace());
 }
 

@@ -263,7 +263,8 @@ absl::Status AdoptionAttempt::RunImport(uint64_t term) const {
   // keywayctl would refuse a data directory that starts with "~", which etcd takes as it is written.
   const std::filesystem::path here = ".";
   const ProgramResult result = RunSibling(
-      "keywayctl", {"import", "--skip-log-check", "--config", here / config_path_, "--", here / copy_.database_path()},
+      "keywayctl",
+      {"import", "--skip-log-check", "--config", here / config_path_, "--", here / copy_.database_path()},
       environment, copy_.EncodeTail());
   if (result.exit_code != 0)
     return absl::AbortedError("the import failed: " + std::string(TrimSpace(result.errors)));

@@ -85,10 +85,12 @@ absl::Status CheckFlags(const Settings& settings, const EtcdCopy& copy, std::vec
 absl::Status CheckNotEncrypting(const base_config::BaseConfig& base) {
   const base_config::Section* const encryption = base.Find("encryption");
   if (encryption == nullptr || encryption->GetText("mode") == "decrypt") return absl::OkStatus();
-  return absl::FailedPreconditionError(absl::StrCat(
-      encryption->file,
-      " has [encryption], but an adoption keeps etcd's files in clear text in removed-0. Adopt with mode = \"decrypt\" in "
-      "that section of your base file. Once all members are healthy, delete those files and remove that option"));
+  return absl::FailedPreconditionError(
+      absl::StrCat(encryption->file,
+                   " has [encryption], but an adoption keeps etcd's files in clear text in removed-0. Adopt "
+                   "with mode = \"decrypt\" in "
+                   "that section of your base file. Once all members are healthy, delete those files and "
+                   "remove that option"));
 }
 
 bool IsEstimateClose(const MemberSummary& member) { return member.store_plugin == "storage-lmdb"; }

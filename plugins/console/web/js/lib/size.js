@@ -46,7 +46,9 @@ export function parseSize(text) {
 export function parseLimitSize(text) {
   const bytes = parseSize(text);
   if (bytes > 0n && bytes < 1000n && !/[a-z]$/i.test(text.trim()))
-    throw new Error(`${bytes} is ambiguous, because it has no unit. Type ${bytes}B for bytes, or a unit such as ${bytes}MiB`);
+    throw new Error(
+      `${bytes} is ambiguous, because it has no unit. Type ${bytes}B for bytes, or a unit such as ${bytes}MiB`,
+    );
   return bytes;
 }
 
