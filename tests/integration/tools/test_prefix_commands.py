@@ -16,7 +16,7 @@ import pytest
 from harness import peers
 from harness.background import Background
 from harness.backups import restore
-from harness.client import grpc, prefix_end, rpc
+from harness.client import ACCEPT_CLOSED, grpc, prefix_end, rpc
 from harness.cluster import add_member, outrun, start_together, wait_until
 from harness.console_api import add_reader, b64, log_in, require_login, send
 from harness.continuous_backup import make_section, wait_until_saved
@@ -68,13 +68,14 @@ def is_refused(node: Any, key: bytes = KEYS[1]) -> bool:
 
 
 def read_all(node: Any) -> dict[bytes, bytes]:
-    return {pair.key: pair.value for pair in node.client.prefix(b"/app/")}
+    return {pair.key: pair.value for pair in node.client.prefix(b"/app/", metadata=ACCEPT_CLOSED)}
 
 
 def test_close_purge_and_reopen(node: Any) -> None:
     revision = node.client.revision()
     output = run(node, "prefix", "close", PODS, "/typo/", PODS)
     assert output.count(f"Closed {PODS} at revision {revision}, with 3 keys.") == 1
+    assert f"includes {PODS} (3 keys) or /typo/ (0 keys)" in output
     assert "Warning: /typo/ has no keys" in output and "The only member has applied" in output
     node.client.put(b"other", b"")
     again = run_json(node, "prefix", "close", PODS)
@@ -129,16 +130,64 @@ def test_bad_arguments_need_no_cluster(verb: str) -> None:
     assert "at least one prefix" in refuse() and "none may be empty" in refuse("/a/", "")
 
 
-@pytest.mark.parametrize(("answer", "code"), [(b"n\n", 1), (b"y\n", 0)])
-def test_a_terminal_is_asked(node: Any, answer: bytes, code: int) -> None:
-    run(node, "prefix", "close", PODS)
+def run_on_terminal(node: Any, answer: bytes, *arguments: str) -> int:
     master, terminal = pty.openpty()
     os.write(master, answer)
-    command = make_ctl_command(node, "prefix", "purge", PODS)
+    command = make_ctl_command(node, *arguments)
     done = subprocess.run(command, stdin=terminal, stdout=terminal, stderr=terminal, timeout=60, check=False)
     os.close(terminal)
     os.close(master)
-    assert (done.returncode, list_states(node)) == (code, [("closed", 3) if code else ("purged", 0)])
+    return done.returncode
+
+
+def test_a_terminal_is_asked(node: Any) -> None:
+    for verb, before, after in (("close", [], [("closed", 3)]), ("purge", [("closed", 3)], [("purged", 0)])):
+        assert (run_on_terminal(node, b"n\n", "prefix", verb, PODS), list_states(node)) == (1, before)
+        assert (run_on_terminal(node, b"y\n", "prefix", verb, PODS), list_states(node)) == (0, after)
+    assert run_on_terminal(node, b"n\n", "prefix", "close", "/other/", "--yes") == 0
+
+
+def test_a_dry_run_of_close_shows_the_clients_of_the_prefix_on_all_members(make_cluster: Any) -> None:
+    first, second, third = make_cluster(3, tls="0")
+    for user, prefix in (("watcher", b"/app"), ("neighbor", b"/other/")):
+        add_reader(first.client, user, prefix)
+    require_login(first.client)
+    streams = []
+    for node, user, prefix in ((second, "watcher", b"/app"), (third, "neighbor", b"/other/")):
+        create = rpc.WatchRequest(create_request={"key": prefix, "range_end": prefix_end(prefix)})
+        token = node.client.Auth.Authenticate(rpc.AuthenticateRequest(name=user, password=user)).token
+        streams.append(node.client.Watch.Watch(iter([create]), metadata=[("token", token)]))
+        assert not next(streams[-1]).canceled
+    lease = run(third, "lease", "grant", "3600", ROOT).split()[1]
+    run(third, "put", PODS + "lock", "held", f"--lease={lease}", ROOT)
+
+    output = run(first, "prefix", "close", PODS, "--dry-run", ROOT)
+
+    assert "user watcher: 1 watch" in output and "user root: 1 lease" in output
+    assert "address 127.0.0." in output and "neighbor" not in output
+    assert f"This would close {PODS} (1 key)" in output
+    assert "is affected now under /typo/" in run(first, "prefix", "close", "/typo/", "--dry-run", ROOT)
+    assert run_json(first, "prefix", "list", ROOT)["prefixes"] == []
+
+
+def test_clients_of_a_wider_range_are_refused_and_listed_until_the_purge(node: Any) -> None:
+    wide = {"key": b"/app/pods", "range_end": b"/app/podt"}
+    stream = node.client.Watch.Watch(iter([rpc.WatchRequest(create_request=wide)]), timeout=60)
+    assert next(stream).created
+
+    run(node, "prefix", "close", PODS)
+
+    assert next(stream).compact_revision != 0
+    wait_until("the watcher", lambda: run_json(node, "prefix", "list")["prefixes"][0]["clients"])
+    with pytest.raises(grpc.RpcError, match=REFUSAL):
+        node.client.KV.Range(rpc.RangeRequest(**wide))
+    assert send(node.endpoint, "/v3/kv/range", wide).json["message"].startswith(REFUSAL)
+    accepting = {"Grpc-Metadata-Keyway-Accept-Closed": "1"}
+    assert send(node.endpoint, "/v3/kv/range", wide, accepting).json["count"] == "6"
+    assert REFUSAL in run(node, "get", "--prefix", "/app/", code=1)
+    assert REFUSAL in run(node, "watch", "--prefix", "/app/", code=5)
+    run(node, "prefix", "purge", PODS, "--yes")
+    assert [pair.key for pair in node.client.KV.Range(rpc.RangeRequest(**wide)).kvs] == KEYS[3:]
 
 
 def test_the_checksum_covers_exactly_the_prefixes(node: Any) -> None:
@@ -177,6 +226,8 @@ def test_the_checksum_of_a_revision_fails_after_later_changes(node: Any, key: by
     revision = node.client.KV.Put(rpc.PutRequest(key=b"/app/pods/leased", lease=lease)).header.revision
     command = ("prefix", "checksum", PODS, f"--rev={revision}")
     line = run(node, *command)
+    node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"/app/pods/leased"))
+    assert "outdated, because 1 key changed" in run(node, *command, code=1)
     node.client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease))
     node.client.put(b"/app/pods0", b"outside")
     assert run(node, *command) == line
@@ -201,6 +252,11 @@ def test_the_holder_of_a_closed_lock_loses_it_and_is_listed(make_cluster: Any) -
 
     assert {response.ID: response.TTL for response in responses} == {1: 0, 2: 3600}
     wait_until("the holder", lambda: run_json(follower, "prefix", "list")["prefixes"][0]["clients"])
+    with pytest.raises(grpc.RpcError, match="Use a new lease"):
+        follower.client.KV.Put(rpc.PutRequest(key=b"/workers/first", lease=1))
+    run(follower, "prefix", "purge", PODS, "--yes")
+    responses = follower.client.Lease.LeaseKeepAlive(iter(renewals))
+    assert {response.ID: response.TTL for response in responses} == {1: 0, 2: 3600}
 
 
 def test_only_root_manages_the_rules_on_the_gateway(node: Any) -> None:
@@ -408,10 +464,7 @@ def test_watches_and_mirrors_end(
     with Background(tmp_path / "resumed", watch) as resumed:
         assert resumed.wait() != 0 and "required revision has been compacted" in resumed.err.read_text()
         assert resumed.read_lines() == []
-    with Background(
-        tmp_path / "wider", make_ctl_command(node, "make-mirror", "--prefix=/app/", other.endpoint)
-    ):
-        wait_until("the wider copy", lambda: read_all(other) == read_all(node))
+    assert REFUSAL in run(node, "make-mirror", "--prefix=/app/", other.endpoint, code=1)
 
 
 @pytest.mark.slow

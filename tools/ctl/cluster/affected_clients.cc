@@ -60,13 +60,14 @@ void ShowAffectedClients(const Context& context, const keywaypb::LimitSelector& 
   request.set_key_prefix(selector.prefix());
   keywaypb::TopResponse top;
   Client client(LimitQuorumWait(context));
+  const std::string under = selector.prefix().empty() ? "" : " under " + QuoteForTerminal(selector.prefix());
   std::string text;
   if (client.Call(kTop, request, &top) != kOk) {
     text = absl::StrCat("The affected clients are unknown: ", EscapeControls(client.error()), ".\n");
   } else if (const std::string rows = FormatAffectedRows(top, selector); rows.empty()) {
-    text = "None of the busiest clients is affected now.\n";
+    text = "None of the busiest clients is affected now" + under + ".\n";
   } else {
-    text = "Of the busiest clients, these are affected:\n" + rows;
+    text = "Of the busiest clients, these are affected" + under + ":\n" + rows;
   }
   for (const keywaypb::MemberLoad& member : top.members()) {
     if (!member.error().empty())

@@ -15,6 +15,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "client/own_calls.h"
+#include "cluster/affected_clients.h"
 #include "cluster/checked_change.h"
 #include "cluster/quota.h"
 #include "commands.h"
@@ -45,6 +46,7 @@ constexpr char kSplitPage[] = "/usr/share/doc/keyway/operate/split-cluster.md";
 struct PrefixFlags {
   int64_t revision = 0;
   bool is_confirmed = false;
+  bool is_dry_run = false;
 };
 
 void WarnAboutPrefix(const std::string& text) {
@@ -119,8 +121,9 @@ class PrefixCommand {
     return kOk;
   }
 
-  int Close() {
+  int Close(const PrefixFlags& flags) {
     if (const int code = ReadRules(); code != kOk) return code;
+    if (const std::optional<int> code = PreviewClose(flags)) return *code;
     if (const int code = ChangeAll(&client_, kClosePrefix, "close"); code != kOk) return code;
     return Finish(
         "The prefixes are closed, but a lagging member can still serve stale reads and watches. Repeat "
@@ -191,13 +194,10 @@ class PrefixCommand {
         WarnAboutPrefix("these clients have recently tried to use it here: " + clients + ".");
     }
     if (!refused.gap().empty()) WarnAboutPrefix(refused.gap());
-    WarnAboutPrefix(
-        "clients that read or watch a wider range, such as the prefix without its last slash, are not "
-        "listed. "
-        "They will see these keys as deleted.");
     if (const int code =
             Confirm("after a purge, there is no way back to this cluster. Make sure that the new "
-                    "cluster serves these keys and has a backup.",
+                    "cluster serves these keys and has a backup. Clients of a wider range will then find "
+                    "these keys missing.",
                     is_confirmed);
         code != kOk) {
       return code;
@@ -265,6 +265,37 @@ class PrefixCommand {
     if (const auto deleted = deleted_keys_.find(prefix); deleted != deleted_keys_.end())
       json["deleted"] = deleted->second;
     return json;
+  }
+
+  // Shows the keys and the clients of each prefix that is still open, and asks on a terminal. Returns an exit code unless
+  // the prefixes are to be closed.
+  std::optional<int> PreviewClose(const PrefixFlags& flags) {
+    std::vector<std::string> affected;
+    Json items = Json::array();
+    for (const std::string& prefix : prefixes_) {
+      const bool is_open = FindEnclosingRule(rules_, prefix) == nullptr;
+      if (is_open) {  // This comes before the count, which would make this command a client.
+        keywaypb::LimitSelector selector;
+        selector.set_prefix(prefix);
+        ShowAffectedClients(client_.context(), selector);
+      }
+      const std::optional<int64_t> count = CountPrefixKeys(&client_, rules_, prefix);
+      if (is_open) affected.push_back(absl::StrCat(QuoteForTerminal(prefix), " (", ShowKeyCount(count), ")"));
+      items.push_back(DescribePrefix(prefix, count));
+    }
+    if (flags.is_dry_run) {
+      if (context_.flags.is_json()) PrintJson({{"header", ToJson(rules_.header())}, {"prefixes", items}});
+      Say(affected.empty() ? "These keys are closed already."
+                           : "This would close " + Joined(affected, " and ") + ". Nothing was changed.");
+      return kOk;
+    }
+    if (affected.empty() ||
+        ConfirmWarning("this refuses every read, write and watch that includes " + Joined(affected, " or ") +
+                           ", and ends the locks there.",
+                       flags.is_confirmed)) {
+      return std::nullopt;
+    }
+    return Fail(kError, kCanceledText);
   }
 
   void WarnBeforeReopening(const std::string& prefix) {
@@ -420,15 +451,16 @@ void AddPrefixCommands(Command* root, const Context* context) {
       return run(&command);
     });
   };
-  add_change("close", "Refuse all writes, reads and watches of a prefix", &PrefixCommand::Close)
+  AddYesFlag(add_change("close", "Refuse all writes, reads and watches of a prefix",
+                        [=](PrefixCommand* command) { return command->Close(*flags); }),
+             &flags->is_confirmed)
+      ->Add("dry-run", &flags->is_dry_run, "Show the keys and the clients, and change nothing.")
       ->Explain(
-          "Each prefix must end with \"/\". Reads and watches of a wider range still succeed. A lease that\n"
-          "has only closed keys can no longer be renewed. The command succeeds only when every member,\n"
-          "including learners and read replicas, has applied the rule. After --command-timeout, it names "
-          "the\n"
-          "members that lag and exits with 1. The rule is then in force, and the command can be repeated. "
-          "It\n"
-          "needs the role root.");
+          "Each prefix must end with \"/\". The command shows the prefix's clients, and asks on a terminal.\n"
+          "Until the purge, reads and watches of a wider range are refused too. A lease that has only closed\n"
+          "keys can no longer be renewed. The command succeeds only when every member, including learners and\n"
+          "read replicas, has applied the rule. After --command-timeout, it names the members that lag and\n"
+          "exits with 1. The rule is then in force, and the command can be repeated. It needs the role root.");
   group
       ->Add("list", "List the closed prefixes and the clients that still use them",
             [=](const Arguments& arguments) {
