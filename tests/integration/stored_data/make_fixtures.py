@@ -223,7 +223,9 @@ def fork_history(node: Any, keywayctl: pathlib.Path) -> None:
     subprocess.run([keywayctl, f"--endpoints={node.endpoint}", "snapshot", "save", backup], check=True)
     node.stop()
     shutil.rmtree(node.data_dir)
-    subprocess.run([keywayctl, "snapshot", "restore", backup, "--config", node.config_path], check=True)
+    keep = ["--keep-revisions"] if node.cluster.options["cluster_version"] >= 9 else []
+    restore = [keywayctl, "snapshot", "restore", backup, "--config", node.config_path, *keep]
+    subprocess.run(restore, check=True)
     node.start()
 
 
