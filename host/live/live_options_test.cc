@@ -287,7 +287,7 @@ TEST(Overlay, AChangeNeverReplacesTheSettingOfAnotherIssuer) {
 
 TEST(Overlay, EarlierReleasesCanReadASettingThatNamesOtherIssuers) {
   const OptionTable own = ReadIssuers({"one", "two"});
-  const std::string stored = BindToAuthority(own, "demo.rules", "a=b");
+  const std::string stored = BindToAuthority(own, "demo.rules", "['a=b']");
   const size_t mark = stored.rfind("\n# set for ");
 
   EXPECT_EQ(stored.substr(mark), StoreForIssuer("one", ""));

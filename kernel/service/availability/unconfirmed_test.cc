@@ -115,6 +115,7 @@ TEST_F(UnconfirmedMemberTest, ServesOnlyDiagnosisHoweverLongItFindsNoLeader) {
   EXPECT_EQ(who.answers, 0);
 
   FindNoLeader(/*elections=*/100);
+  PassSeconds(1);
 
   EXPECT_TRUE(who.is_ok());
   EXPECT_EQ(read_.answers + users.answers + leases.answers + backup.answers, 0);

@@ -99,7 +99,7 @@ def test_a_member_of_an_earlier_restore_stops_nobody(make_cluster, label, tmp_pa
                 lambda removal=removal: c.client.Cluster.MemberRemove(removal),
                 interval=0.2,
             )
-    c.client.put(b"first", b"1")
+    revision = c.client.put(b"first", b"1").header.revision
     c.stop()
     for node in (a, b):
         lose_disk(node)
@@ -118,7 +118,7 @@ def test_a_member_of_an_earlier_restore_stops_nobody(make_cluster, label, tmp_pa
     for node in (a, b):
         wait_for_value(node, b"second")
     assert "removed_data_set_aside" not in a.log() + b.log()
-    assert c.client.get(b"first", serializable=True).kvs
+    assert c.client.status().header.revision == revision  # Without a quorum, it serves no keys.
 
 
 @pytest.mark.slow
@@ -152,7 +152,7 @@ def test_restore_is_repeated_after_the_restored_member_has_lost_its_disk(
     if by_hand:
         restore(a, backup)
     a.launch()
-    wait_until("a has the data", lambda: a.client.get(b"saved", serializable=True, timeout=1).kvs)
+    wait_until("a has the data", lambda: a.client.status().header.revision > 1)
     stalls[a].touch()
     for node in (b, c):
         stalls[node].unlink()

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "kernel/service/testing/service_test_util.h"
 #include "tests/sim/world/auto_world.h"
 #include "tests/sim/world/script.h"
 
@@ -51,13 +52,11 @@ TEST(AutoState, BootstrapsOnlyWhenAllMembersHaveConfirmed) {
   EXPECT_TRUE(world.latest_membership()->IsActive(kFeatureAutoJoin));
 }
 
-TEST(AutoState, AMemberThatReplaysItsFirstEntriesServesLocalReadsWithoutALeader) {
+TEST(AutoState, AMemberThatReplaysItsFirstEntriesCanBeDiagnosedWithoutALeader) {
   size_t checked = 0;
   for (uint64_t seed = 1; seed <= 10; ++seed) {
-    Request request;
-    request.serializable = true;
-    request.txn.then_ops.push_back({KW_OP_RANGE, 0, "k", "l"});
-    Unwaited read(request);
+    core::Asked<kw_request> who(KW_REQ_WHO_AM_I);
+    who.get()->flags = KW_REQ_SERIALIZABLE;
     AutoWorld world(seed, 3, 3);
     const auto is_published = [&] {
       const core::Core* const core = world.node(0).core();
@@ -74,10 +73,10 @@ TEST(AutoState, AMemberThatReplaysItsFirstEntriesServesLocalReadsWithoutALeader)
     world.Pass(200 * kMillisecond);
     if (!is_published()) continue;
     ++checked;
-    world.node(0).Submit(read.holder.get());
+    world.node(0).Submit(who.get());
     // The member first looks for a leader, for two election timeouts.
-    EXPECT_TRUE(world.RunUntil(2 * kSecond, [&] { return read.is_done; })) << "seed " << seed;
-    EXPECT_EQ(read.code, KW_OK) << "seed " << seed;
+    EXPECT_TRUE(world.RunUntil(2 * kSecond, [&] { return who.answers != 0; })) << "seed " << seed;
+    EXPECT_TRUE(who.is_ok()) << "seed " << seed;
   }
   EXPECT_GT(checked, 0U);
 }
