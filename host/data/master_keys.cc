@@ -199,9 +199,7 @@ std::string FindClearLeftovers(const Config& config) {
   return absl::StrCat(
       "[encryption] is on, but these places hold old data in clear text:", found,
       ". They may hold the only copy of some writes, such as those that a restored backup lacks. "
-      "Move them to a safe place, such as an encrypted disk, or delete them if you no longer need them. Then "
-      "start "
-      "again. Nothing was changed");
+      "Move them to a safe place, such as an encrypted disk, and start again. Nothing was changed");
 }
 
 }  // namespace keyway
