@@ -16,8 +16,8 @@ std::optional<int64_t> FindSharedEnd(const BackupOutline& fresh, const BackupOut
   if (!fresh.history.empty() && !old.history.empty()) {
     return FindLastSharedRevision(fresh.history, GetHistoryId(old.history));
   }
-  const bool shares_member =
-      std::ranges::any_of(old.member_ids, [&](const std::string& id) { return fresh.member_ids.contains(id); });
+  const bool shares_member = std::ranges::any_of(
+      old.member_ids, [&](const std::string& id) { return fresh.member_ids.contains(id); });
   return shares_member ? std::optional(INT64_MAX) : std::nullopt;
 }
 
@@ -36,7 +36,8 @@ absl::StatusOr<BackupOutline> ReadBackupOutline(const BackupFile& file) {
   BackupOutline outline = {.revision = file.ReadEndRevision(),
                            .is_empty = !file.is_increment() && !file.HasAnyValue(),
                            .history = ReadBackupHistory(file)};
-  file.Visit("members", [&outline](std::string_view id, std::string_view) { outline.member_ids.emplace(id); });
+  file.Visit("members",
+             [&outline](std::string_view id, std::string_view) { outline.member_ids.emplace(id); });
   if (!file.read_error().empty()) return absl::DataLossError(file.read_error());
   return outline;
 }
@@ -44,15 +45,15 @@ absl::StatusOr<BackupOutline> ReadBackupOutline(const BackupFile& file) {
 absl::Status CheckSupersedes(const BackupOutline& fresh, const BackupOutline& old) {
   const std::optional<int64_t> shared_end = FindSharedEnd(fresh, old);
   if (!shared_end) {
-    return absl::FailedPreconditionError(absl::StrCat(
-        "it is a backup of another cluster or history, at revision ", old.revision,
-        ". The new backup, at revision ", fresh.revision, ", does not descend from it"));
+    return absl::FailedPreconditionError(
+        absl::StrCat("it is a backup of another cluster or history, at revision ", old.revision,
+                     ". The new backup, at revision ", fresh.revision, ", does not descend from it"));
   }
   if (*shared_end < old.revision) {
     return absl::FailedPreconditionError(
         absl::StrCat("it ends at revision ", old.revision,
-                     ", and a restore, recovery or failover has dropped the writes after revision ", *shared_end,
-                     " from the cluster"));
+                     ", and a restore, recovery or failover has dropped the writes after revision ",
+                     *shared_end, " from the cluster"));
   }
   if (fresh.revision < old.revision) {
     return absl::FailedPreconditionError(absl::StrCat(

@@ -103,7 +103,7 @@ restore:
   # With a folder: a timestamp such as 2026-12-30T14:05:00Z, or an age such as 10m. Empty: the newest state.
   time: ""
   existingClaim: ""
-  # Flags of `keywayctl snapshot restore`.
+  # Flags of `keywayctl snapshot restore`. It bumps the revision and compacts the history, unless you add --keep-revisions.
   flags: []
 
 # Sections of keyway.toml, which are merged into the chart's own. In a list, an entry changes the options of the chart's

@@ -108,7 +108,9 @@ def test_a_file_that_cannot_be_compared_is_kept(node, file, tmp_path):
     for _ in range(2):
         ctl("snapshot", "save", file, key, node=node)
     check_kept(file, "cannot be compared", "snapshot", "save", node=node)
-    check_kept(file, "only at revision 2", "snapshot", "decrypt", "--allow-clear-text", key, tmp_path / "early.db")
+    check_kept(
+        file, "only at revision 2", "snapshot", "decrypt", "--allow-clear-text", key, tmp_path / "early.db"
+    )
 
     ctl("snapshot", "save", file, "--replace", node=node)
     whole = file.read_bytes()

@@ -58,7 +58,9 @@ def test_each_command_needs_the_flag_for_clear_text(make_cluster: Any, tmp_path:
 
 
 @pytest.mark.slow
-def test_a_member_without_encryption_needs_the_flag(make_cluster: Any, label: str, tmp_path: pathlib.Path) -> None:
+def test_a_member_without_encryption_needs_the_flag(
+    make_cluster: Any, label: str, tmp_path: pathlib.Path
+) -> None:
     source, _ = make_stopped_node(make_cluster)
     key = f"--encryption-key-file={source.cluster.master_key_file}"
     full = tmp_path / "full.db"
@@ -82,9 +84,7 @@ def test_a_member_without_encryption_needs_the_flag(make_cluster: Any, label: st
     assert "needs a master key" in ctl("export", tmp_path / "no.db", "--encrypt", *place, code=3)
 
 
-def test_a_port_that_serves_only_grpc_also_needs_the_flag(
-    make_cluster: Any, tmp_path: pathlib.Path
-) -> None:
+def test_a_port_that_serves_only_grpc_also_needs_the_flag(make_cluster: Any, tmp_path: pathlib.Path) -> None:
     node, _ = make_stopped_node(make_cluster)
     scheme = node.client_url.partition(":")[0]
     separated = f'plugin = "api-etcd"\nhttp_listen = ["{scheme}://127.0.0.1:{free_port()}"]'

@@ -91,7 +91,13 @@ def test_an_interrupted_download_shows_how_far_it_is(backup, tmp_path):
         store.objects["large.db"] = backup.read_bytes()
         url = f"s3://{BUCKET}/large.db"
         shown = show_on_terminal(
-            "snapshot", "restore", url, "--keep-revisions", "--data-dir", tmp_path / "data", env=store.environment
+            "snapshot",
+            "restore",
+            url,
+            "--keep-revisions",
+            "--data-dir",
+            tmp_path / "data",
+            env=store.environment,
         )
 
     assert has_percentage(shown, "downloading") and "] 50%" in shown

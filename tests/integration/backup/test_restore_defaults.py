@@ -81,7 +81,11 @@ def test_only_a_flag_or_a_command_of_etcd_keeps_the_revisions(make_nodes, backup
         assert (reply.header.revision, reply.kvs[0].value) == (3, b"first"), name
 
     node = make_nodes("bumped").one
-    for flags in (["--bump-revision=0"], ["--mark-compacted=false"], ["--keep-revisions", "--bump-revision=5"]):
+    for flags in (
+        ["--bump-revision=0"],
+        ["--mark-compacted=false"],
+        ["--keep-revisions", "--bump-revision=5"],
+    ):
         assert "--keep-revisions" in restore(node, backup, *flags, code=BAD_ARGUMENTS)
     assert restore_as_json(node, backup, "--dry-run")["revision"] == 3
     result = restore_as_json(node, backup, "--bump-revision=5")
@@ -119,7 +123,9 @@ def test_members_agree_and_refuse_to_repeat_their_revisions(make_nodes, backup):
 
     assert f"reached revision {BUMP + 4}" in refusal and f"--bump-revision={3 * BUMP} " in refusal
     assert read_files(node.data_dir) == before
-    assert restore_as_json(node, backup, "--replace", f"--bump-revision={3 * BUMP}")["revision"] == 3 * BUMP + 3
+    assert (
+        restore_as_json(node, backup, "--replace", f"--bump-revision={3 * BUMP}")["revision"] == 3 * BUMP + 3
+    )
 
 
 def test_members_refuse_a_restore_that_could_differ_between_them(make_nodes, backup, tmp_path):

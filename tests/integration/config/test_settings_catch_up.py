@@ -58,7 +58,9 @@ def test_finishing_a_migration_names_the_settings_that_differ(make_cluster, labe
     backup = source.directory / "backup"
     run_ctl(source.endpoint, "snapshot", "save", backup)
     target.directory.mkdir(parents=True)
-    run_ctl(source.endpoint, "snapshot", "restore", backup, "--keep-revisions", "--config", target.command()[-1])
+    run_ctl(
+        source.endpoint, "snapshot", "restore", backup, "--keep-revisions", "--config", target.command()[-1]
+    )
     target.start()
     finish = ["migrate", "--from", source.endpoint, "--finish"]
 

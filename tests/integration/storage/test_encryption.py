@@ -93,7 +93,11 @@ def test_a_missing_or_wrong_key_is_reported_as_that_and_changes_nothing(make_nod
         assert message in log
         assert not re.search("damage|corrupt|DATA_LOSS|not-a-key", log)
     wrong = f"--encryption-key-file={tmp_path}/wrong"
-    for command in (["member", "recover", "--yes"], ["defrag"], ["export", tmp_path / "out.db", "--allow-clear-text"]):
+    for command in (
+        ["member", "recover", "--yes"],
+        ["defrag"],
+        ["export", tmp_path / "out.db", "--allow-clear-text"],
+    ):
         assert "no master key was given" in ctl(*command, "--data-dir", node.data_dir, code=1)
         assert "wrong master key" in ctl(*command, "--data-dir", node.data_dir, wrong, code=1)
     assert fingerprint(node.data_dir) == before

@@ -131,7 +131,9 @@ def test_recover_and_export_keep_all_of_format_1(storage, label, make_cluster, t
         assert_holds(cluster.start().one, read_record(name))
     restored = make_cluster(1, start=False).one
     restored.directory.mkdir()
-    read_both_outputs("snapshot", "restore", "--keep-revisions", tmp_path / "full.db", "--config", restored.command()[-1])
+    read_both_outputs(
+        "snapshot", "restore", "--keep-revisions", tmp_path / "full.db", "--config", restored.command()[-1]
+    )
     restored.start()
     assert_holds(restored, read_record(name))
 
@@ -144,7 +146,13 @@ def test_stored_backups_restore_with_the_recorded_hash(name, make_cluster, tmp_p
     node.directory.mkdir()
 
     read_both_outputs(
-        "snapshot", "restore", "--keep-revisions", tmp_path / "full.db", tmp_path / "next.inc", "--config", node.command()[-1]
+        "snapshot",
+        "restore",
+        "--keep-revisions",
+        tmp_path / "full.db",
+        tmp_path / "next.inc",
+        "--config",
+        node.command()[-1],
     )
 
     node.start()

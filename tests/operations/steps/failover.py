@@ -127,7 +127,9 @@ def rejoin_old_site(deployment, east, lost, random):
     require_refusal("failover", "east", east)
     require_refusal("rejoin", "west", [node for node in deployment.members if node not in east])
     directory = pathlib.Path(tempfile.mkdtemp(prefix="unreplicated-", dir=deployment.directory))
-    command = make_command("rejoin", "east", deployment.members, "--output", directory / "writes", "--allow-clear-text")
+    command = make_command(
+        "rejoin", "east", deployment.members, "--output", directory / "writes", "--allow-clear-text"
+    )
     run_with_interruption(deployment, command, east, random)
     deployment.wait(
         "all members rejoin", lambda: run_ctl(*command).returncode == 0 and all(n.is_serving() for n in east)

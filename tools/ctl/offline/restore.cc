@@ -732,6 +732,7 @@ void AddRestoreFlags(Command* command, RestoreFlags* flags, const std::string& b
 
 struct RestoreTargetFlags {
   std::string time, cluster_id, history;
+  bool keeps_revisions = false;
 };
 
 // Completes `target`, whose revision is set. Returns an error text.
@@ -767,7 +768,7 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         }
         std::string error = ParseRestoreTarget(*self, *target, &flags->target);
         if (error.empty() && flags->target.time_ms) error = CheckTimeIsWhole(target->time, arguments);
-        if (error.empty()) error = MessageOf(ApplyRevisionDefaults(*self, flags.get()));
+        if (error.empty()) error = MessageOf(ApplyRevisionDefaults(*self, target->keeps_revisions, flags.get()));
         if (!error.empty()) return Fail(kBadArguments, error);
         flags->is_time_an_age = IsAge(target->time);
         flags->files = arguments;
@@ -782,7 +783,7 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
   AddRestoreFlags(restore, flags.get(), "The default is at least 1000000000. As etcdutl, the default is no bump.",
                   "This is the default, except as etcdutl.");
   restore
-      ->Add("keep-revisions", &flags->keeps_revisions,
+      ->Add("keep-revisions", &target->keeps_revisions,
             "Keep the backup's revision and history. Later revisions are used again, so a client that has seen them "
             "can miss changes and overwrite newer values.")
       ->Add("revision", &flags->target.revision, "Restore up to this revision. 0 means the newest one.")

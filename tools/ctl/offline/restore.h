@@ -22,7 +22,7 @@ struct RestoreFlags {
   std::string name, cluster, token, peer_urls,
       log_directory;  // Without a configuration. Empty: as etcdutl has them.
   bool skips_checksum = false, skips_log = false, marks_compacted = false;
-  bool skips_quota = false, allows_clear_text = false, keeps_revisions = false;
+  bool skips_quota = false, allows_clear_text = false;
   int64_t bump = 0;
   bool is_bump_default = false;  // No flag has asked for `bump`.
   RestoreTarget target;

@@ -51,9 +51,11 @@ RestoreQuota::RestoreQuota(const RestoreFlags& flags, const base_config::BaseCon
     quota_bytes_ = member->quota_bytes;
     source_ = Source::kFile;
   }
-  VisitRestoredRules(state, maybe_copy, [&take](uint32_t kind, std::string_view name, std::string_view value) {
-    if (kind == KW_RULE_SETTING && name == "limits.quota_bytes") take(value, Source::kSetting);
-  });
+  VisitRestoredRules(state, maybe_copy,
+                     [&take](uint32_t kind, std::string_view name, std::string_view value) {
+                       if (kind == KW_RULE_SETTING && name == "limits.quota_bytes")
+                         take(value, Source::kSetting);
+                     });
 }
 
 absl::Status RestoreQuota::CheckStore(uint64_t store_bytes, RestoreRecords* records) const {
@@ -62,8 +64,8 @@ absl::Status RestoreQuota::CheckStore(uint64_t store_bytes, RestoreRecords* reco
   if (static_cast<double>(store_bytes) * share < static_cast<double>(quota_bytes_)) return absl::OkStatus();
   const std::string excess = DescribeExcess(store_bytes);
   if (source_ != Source::kDefault && !flags_.skips_quota && !RunsAsEtcdTool()) {
-    return absl::ResourceExhaustedError(absl::StrCat(
-        excess, ". Nothing was changed. To restore the data as it is, add --skip-quota-check"));
+    return absl::ResourceExhaustedError(
+        absl::StrCat(excess, ". Nothing was changed. To restore the data as it is, add --skip-quota-check"));
   }
   std::fprintf(stderr, "Warning: %s.\n", excess.c_str());
   return absl::OkStatus();
@@ -89,7 +91,8 @@ std::string RestoreQuota::DescribeExcess(uint64_t bytes) const {
       absl::StrCat("the restored data takes ", doctor::ByteSize(bytes), ", and the quota is ",
                    doctor::ByteSize(quota_bytes_), ", so the cluster would refuse writes with NOSPACE. ");
   if (source_ == Source::kSetting) {
-    return absl::StrCat(excess, "The backup has this quota as a cluster setting, which overrides the file. After ",
+    return absl::StrCat(excess,
+                        "The backup has this quota as a cluster setting, which overrides the file. After ",
                         "the start, run `keywayctl settings set limits.quota_bytes ", wanted_mib,
                         "MiB` and `keywayctl alarm disarm`");
   }

@@ -110,7 +110,10 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
   const int64_t revision = found.state->revision();
   const std::string cluster = said["cluster"].empty() ? "" : said["cluster"].front();
   if (context.flags.is_json()) {
-    Json json = {{"revision", revision + flags.bump}, {"sourceRevision", revision}, {"clusterId", cluster}, {"voters", said["voter"]}};
+    Json json = {{"revision", revision + flags.bump},
+                 {"sourceRevision", revision},
+                 {"clusterId", cluster},
+                 {"voters", said["voter"]}};
     AddRestoreSource(found, &json);
     AddPrefixCopy(maybe_copy, *found.state, &json);
     return PrintJson(json);

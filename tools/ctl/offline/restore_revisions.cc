@@ -50,26 +50,29 @@ absl::Status CheckMembersAgree(const Context& context, const KnownRevisions& kno
                                const RestoreFlags& flags) {
   if (!known.destination_status.ok()) {
     return absl::UnavailableError(absl::StrCat(
-        known.destination_status.message(), ". Make that destination readable, or give every member the same ",
-        "--bump-revision: ", kRevisionBumpDefault, " is enough unless the cluster was restored, recovered or ",
-        "failed over since this backup"));
+        known.destination_status.message(),
+        ". Make that destination readable, or give every member the same ",
+        "--bump-revision: ", kRevisionBumpDefault,
+        " is enough unless the cluster was restored, recovered or ", "failed over since this backup"));
   }
   const bool takes_newest = found.is_folder && !flags.target.time_ms && flags.target.revision == 0;
   if (flags.is_dry_run || (!takes_newest && flags.bump == kRevisionBumpDefault)) return absl::OkStatus();
   const std::string peer = FindListeningPeer(context, ListRestoredPeers(flags));
   if (peer.empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrCat(
-      "the member ", peer, " is running and may be adding backups, so this restore could differ from those of ",
+      "the member ", peer,
+      " is running and may be adding backups, so this restore could differ from those of ",
       "the other members. If the restored cluster already serves, start this member with an empty data ",
-      "directory instead. Otherwise stop every member first. If only a proxy listens there, give every member ",
+      "directory instead. Otherwise stop every member first. If only a proxy listens there, give every "
+      "member ",
       "--bump-revision=", kRevisionBumpDefault));
 }
 
 }  // namespace
 
-absl::Status ApplyRevisionDefaults(Command* command, RestoreFlags* flags) {
+absl::Status ApplyRevisionDefaults(Command* command, bool keeps_revisions, RestoreFlags* flags) {
   const bool has_prefixes = !flags->prefix_copy.prefixes.empty();
-  if (flags->keeps_revisions) {
+  if (keeps_revisions) {
     if (flags->bump == 0 && !flags->marks_compacted && !has_prefixes) return absl::OkStatus();
     return absl::InvalidArgumentError(
         "--keep-revisions cannot be combined with --bump-revision, --mark-compacted or --prefix");
@@ -100,12 +103,14 @@ KnownRevisions QueryOtherFolders(const Context& context, const RestoreFlags& fla
   if (flags.files.size() != 1 || !IsBackupFolder(flags.files.front(), flags.s3_endpoint)) {
     // Manual backups beside a named file may be of any cluster, and may differ between the voters.
     const std::string folder = std::filesystem::path(flags.files.back()).parent_path();
-    include(QueryHighestRevision, {folder.empty() ? "." : folder, S3AccessOf(flags.s3_endpoint)}).IgnoreError();
+    include(QueryHighestRevision, {folder.empty() ? "." : folder, S3AccessOf(flags.s3_endpoint)})
+        .IgnoreError();
   }
   const auto configured = ReadBackupDestination(flags.config_file, flags.data_directory);
   if (!configured.ok() || configured->where == flags.files.front()) return known;
   known.destination_status = include(QueryHighestRevision, *configured);
-  if (known.destination_status.ok()) known.destination_status = include(QueryHighestManualRevision, *configured);
+  if (known.destination_status.ok())
+    known.destination_status = include(QueryHighestManualRevision, *configured);
   return known;
 }
 
@@ -119,14 +124,15 @@ absl::StatusOr<int64_t> ComputeBump(const BumpRequest& request) {
   const int64_t steps = ahead <= request.bump / 2 ? 1 : 2 + ((ahead - 1) / request.bump);
   const int64_t elapsed = std::max<int64_t>(request.now_ms.value_or(0) - kBumpEpochMs, 0) * kBumpPerMs;
   if (steps > (kRestoredRevisionMax - request.restored - elapsed) / request.bump) {
-    return absl::OutOfRangeError(absl::StrCat("revision ", request.highest, " and --bump-revision ", request.bump,
-                                              " exceed the limit of ", kRestoredRevisionMax,
+    return absl::OutOfRangeError(absl::StrCat("revision ", request.highest, " and --bump-revision ",
+                                              request.bump, " exceed the limit of ", kRestoredRevisionMax,
                                               " for a restored revision"));
   }
   return (steps * request.bump) + elapsed;
 }
 
-absl::Status ChooseBump(const Context& context, KnownRevisions known, FoundBackup* found, RestoreFlags* flags) {
+absl::Status ChooseBump(const Context& context, KnownRevisions known, FoundBackup* found,
+                        RestoreFlags* flags) {
   BackupFolder& folder = found->folder;
   if (found->is_folder && std::ranges::count(folder.chains, uint64_t{0}, &BackupChain::history) != 0) {
     IncludeRevision(folder.where, ReadHighestManualRevision(&folder), &known).IgnoreError();
@@ -140,18 +146,21 @@ absl::Status ChooseBump(const Context& context, KnownRevisions known, FoundBacku
   if (!bump.ok()) return bump.status();
   flags->bump = *bump;
   if (*bump != request.bump && !request.now_ms) {
-    found->notes.push_back(absl::StrCat("the backups know of revision ", request.highest, ", so the bump is ", *bump,
-                                        ". To add this member to a restored cluster that already runs, start it ",
-                                        "with an empty data directory instead"));
+    found->notes.push_back(
+        absl::StrCat("the backups know of revision ", request.highest, ", so the bump is ", *bump,
+                     ". To add this member to a restored cluster that already runs, start it ",
+                     "with an empty data directory instead"));
   }
-  return flags->is_bump_default && is_shared ? CheckMembersAgree(context, known, *found, *flags) : absl::OkStatus();
+  return flags->is_bump_default && is_shared ? CheckMembersAgree(context, known, *found, *flags)
+                                             : absl::OkStatus();
 }
 
 std::string ExplainUsedRevisions(int64_t restored, int64_t bump, int64_t used) {
   const int64_t enough = (((used - restored) / kRevisionBumpDefault) + 2) * kRevisionBumpDefault;
-  return absl::StrCat("this member has already reached revision ", used, ", and the restored cluster would start at ",
-                      restored + bump, ", so clients would miss changes. Nothing was changed. Restore with ",
-                      "--bump-revision=", enough, " on every member, including those that you have already restored");
+  return absl::StrCat(
+      "this member has already reached revision ", used, ", and the restored cluster would start at ",
+      restored + bump, ", so clients would miss changes. Nothing was changed. Restore with ",
+      "--bump-revision=", enough, " on every member, including those that you have already restored");
 }
 
 }  // namespace keyway::ctl

@@ -20,7 +20,7 @@ namespace keyway::ctl {
 inline constexpr int64_t kRevisionBumpDefault = 1'000'000'000;
 
 // Makes `snapshot restore` bump and compact, unless it has --keep-revisions or runs under one of etcd's names.
-absl::Status ApplyRevisionDefaults(Command* command, RestoreFlags* flags);
+absl::Status ApplyRevisionDefaults(Command* command, bool keeps_revisions, RestoreFlags* flags);
 
 // The highest revision in the backups that a restore does not read, and a note for each folder that could not be listed.
 struct KnownRevisions {
@@ -45,7 +45,8 @@ struct BumpRequest {
 absl::StatusOr<int64_t> ComputeBump(const BumpRequest& request);
 
 // Replaces `flags->bump`, which is not 0, with the final number. It adds its warnings to `found`.
-absl::Status ChooseBump(const Context& context, KnownRevisions known, FoundBackup* found, RestoreFlags* flags);
+absl::Status ChooseBump(const Context& context, KnownRevisions known, FoundBackup* found,
+                        RestoreFlags* flags);
 
 // Returns the error text for a member whose earlier data has reached `used`, which is beyond `restored` and the bump.
 std::string ExplainUsedRevisions(int64_t restored, int64_t bump, int64_t used);

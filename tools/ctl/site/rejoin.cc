@@ -208,7 +208,8 @@ class SiteRejoin {
       }
     }
     for (const auto& [history, source] : sources) {
-      if (const absl::Status status = CheckMayCopyWrites(*source); !status.ok()) return Refuse(MessageOf(status));
+      if (const absl::Status status = CheckMayCopyWrites(*source); !status.ok())
+        return Refuse(MessageOf(status));
     }
     path_ = flags_.output;
     const std::unique_ptr<std::FILE, int (*)(std::FILE*)> file(CreateUnusedFile(&path_), std::fclose);
@@ -229,7 +230,8 @@ class SiteRejoin {
   }
 
   [[nodiscard]] absl::Status CheckMayCopyWrites(const SurveyedMember& source) const {
-    if (flags_.allows_clear_text || source.status.fork_revision() >= source.revision()) return absl::OkStatus();
+    if (flags_.allows_clear_text || source.status.fork_revision() >= source.revision())
+      return absl::OkStatus();
     absl::StatusOr<bool> encrypts = QueryEncryption(context_, source.endpoint);
     // A fenced member whose port serves only gRPC may not tell, so the promoted site answers for the cluster.
     if (!encrypts.ok()) encrypts = QueryEncryption(context_, survey_.FindLeader()->endpoint);
@@ -322,26 +324,29 @@ class SiteRejoin {
 
 void AddSiteRejoinCommand(Command* site, const Context* context) {
   auto flags = std::make_shared<RejoinFlags>();
-  Command* const rejoin = site->Add("rejoin [site]", "Save the unreplicated writes of a fenced site, and make it a standby",
-            [=](const Arguments& arguments) {
-              if (arguments.size() > 1)
-                return Fail(kBadArguments, "site rejoin command accepts at most one site name");
-              return SiteRejoin(*context, *flags, arguments.empty() ? "" : arguments[0]).Run();
-            })
-      ->Add("output,o", &flags->output,
-            "File for the unreplicated writes, one JSON object a line. If it exists, a number is appended.")
-      ->Add("fenced-user", &flags->fenced_user,
-            "Administrator on the fenced members, as name or name:password, if the users have changed since "
-            "the failover.")
-      ->Add("fenced-password", &flags->fenced_password,
-            "Password on the fenced members, for --fenced-user or else for --user.")
-      ->Add("yes,y", &flags->is_confirmed, "Do not ask for confirmation.");
+  Command* const rejoin =
+      site->Add("rejoin [site]", "Save the unreplicated writes of a fenced site, and make it a standby",
+                [=](const Arguments& arguments) {
+                  if (arguments.size() > 1)
+                    return Fail(kBadArguments, "site rejoin command accepts at most one site name");
+                  return SiteRejoin(*context, *flags, arguments.empty() ? "" : arguments[0]).Run();
+                })
+          ->Add(
+              "output,o", &flags->output,
+              "File for the unreplicated writes, one JSON object a line. If it exists, a number is appended.")
+          ->Add("fenced-user", &flags->fenced_user,
+                "Administrator on the fenced members, as name or name:password, if the users have changed "
+                "since "
+                "the failover.")
+          ->Add("fenced-password", &flags->fenced_password,
+                "Password on the fenced members, for --fenced-user or else for --user.")
+          ->Add("yes,y", &flags->is_confirmed, "Do not ask for confirmation.");
   AddClearTextFlag(rejoin, &flags->allows_clear_text);
   rejoin->Explain(
-          "Without a site name, all fenced members rejoin. Name a removed one in --endpoints. They must be "
-          "running, "
-          "and the promoted site must have a "
-          "leader. The command needs the role root. It can be interrupted and run again.");
+      "Without a site name, all fenced members rejoin. Name a removed one in --endpoints. They must be "
+      "running, "
+      "and the promoted site must have a "
+      "leader. The command needs the role root. It can be interrupted and run again.");
 }
 
 }  // namespace keyway::ctl

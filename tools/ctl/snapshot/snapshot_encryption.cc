@@ -93,7 +93,8 @@ absl::StatusOr<bool> FindEncryptionByGrpc(const Context& context, const std::str
 }  // namespace
 
 void AddClearTextFlag(Command* command, bool* allows) {
-  command->Add("allow-clear-text", allows, "Write the data in clear text even if its source is encrypted at rest.");
+  command->Add("allow-clear-text", allows,
+               "Write the data in clear text even if its source is encrypted at rest.");
 }
 
 absl::StatusOr<bool> QueryEncryption(const Context& context, const std::string& endpoint) {
@@ -104,11 +105,12 @@ absl::StatusOr<bool> QueryEncryption(const Context& context, const std::string& 
 absl::Status CheckSourceIsClear(const absl::StatusOr<bool>& encrypts, const std::string& source,
                                 const std::string& output) {
   if (encrypts.ok() && !*encrypts) return absl::OkStatus();
-  const std::string cause = encrypts.ok() ? source + " encrypts its data at rest"
-                                          : absl::StrCat(source, " did not tell whether it encrypts its data at rest (",
-                                                         encrypts.status().message(), ")");
-  return absl::FailedPreconditionError(
-      absl::StrCat(cause, ", and ", output, " would be in clear text. To accept that, add --allow-clear-text"));
+  const std::string cause = encrypts.ok()
+                                ? source + " encrypts its data at rest"
+                                : absl::StrCat(source, " did not tell whether it encrypts its data at rest (",
+                                               encrypts.status().message(), ")");
+  return absl::FailedPreconditionError(absl::StrCat(
+      cause, ", and ", output, " would be in clear text. To accept that, add --allow-clear-text"));
 }
 
 std::string GetExportKeys(const kw_keys** out) {
@@ -122,7 +124,8 @@ void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint) {
   Command* const decrypt = snapshot->Add(
       "decrypt <backup> <file>", "Write an encrypted full backup as a plain file that etcd can restore",
       [=](const Arguments& arguments) {
-        if (arguments.size() != 2) return Fail(kBadArguments, "specify the encrypted backup and the output file");
+        if (arguments.size() != 2)
+          return Fail(kBadArguments, "specify the encrypted backup and the output file");
         return RunDecrypt(arguments[0], arguments[1], *s3_endpoint, *flags);
       });
   AddClearTextFlag(decrypt, &flags->allows_clear_text);
