@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/data/master_keys.h"
 
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -153,6 +154,43 @@ std::string RunKeyCommand(const Config& config, KeySource* keys) {
                                       ", because credentials must not lie in the data directory");
 }
 
+std::string FindClearLeftovers(const Config& config) {
+  if (!config.encryption || config.encryption->decrypts) return "";
+  std::string found;
+  for (const std::filesystem::path& place : ListLeftoverPlaces(config)) {
+    if (place.filename() == kSwapDirectory) continue;  // A start finishes or removes it before it gets here.
+    if (!HoldsClearData(place) || IsConfiguredPlace(config, place)) continue;
+    const std::string item = absl::StrCat(" ", place.string(), ";");
+    if (found.find(item) == std::string::npos) found += item;
+  }
+  if (found.empty()) return "";
+  found.pop_back();
+  return absl::StrCat(
+      "[encryption] is on, but these places hold old data in clear text:", found,
+      ". They may hold the only copy of some writes, such as those that a restored backup lacks. "
+      "Move them to a safe place, such as an encrypted disk, and start again. Nothing was changed");
+}
+
+// The secrets of a container are readable by all its users, and are mounted read-only. They pass.
+std::string FindPublicKeyFile(const Config& config) {
+  namespace fs = std::filesystem;
+  if (!config.encryption) return "";
+  std::error_code code;
+  const auto grants = [&code](const fs::path& path, fs::perms rights) {
+    return (fs::status(path, code).permissions() & rights) != fs::perms::none;
+  };
+  const fs::path file = fs::canonical(config.encryption->key_file, code);
+  if (!fs::is_regular_file(file, code) || !grants(file, fs::perms::others_read | fs::perms::others_write))
+    return "";
+  for (fs::path folder = file.parent_path(); folder.has_relative_path(); folder = folder.parent_path()) {
+    if (!grants(folder, fs::perms::others_exec)) return "";
+  }
+  if (struct statvfs mount = {}; ::statvfs(file.c_str(), &mount) == 0 && (mount.f_flag & ST_RDONLY) != 0)
+    return "";
+  return absl::StrCat("every user of this machine can read or change the master key file ",
+                      config.encryption->key_file, ". Run chmod o-rw on it. Nothing was changed");
+}
+
 }  // namespace
 
 std::string LoadMasterKeys(const Config& config, bool keeps_form, KeySource* keys) {
@@ -174,32 +212,9 @@ void CheckMasterKeyFile(const Config& config, std::vector<ConfigError>* errors) 
   if (!error.empty()) errors->push_back({config.encryption->place, "encryption.key_file: " + error});
 }
 
-std::string ReviewMasterKeyFile(const Config& config) {
-  namespace fs = std::filesystem;
-  if (!config.encryption) return "";
-  std::error_code code;
-  const fs::file_status status = fs::status(config.encryption->key_file, code);
-  const fs::perms of_others = status.permissions() & (fs::perms::others_read | fs::perms::others_write);
-  if (!fs::is_regular_file(status) || of_others == fs::perms::none) return "";
-  return absl::StrCat("every user of this machine can read or change the master key file ",
-                      config.encryption->key_file, ". Run chmod o-rw on it");
-}
-
-std::string FindClearLeftovers(const Config& config) {
-  if (!config.encryption || config.encryption->decrypts) return "";
-  std::string found;
-  for (const std::filesystem::path& place : ListLeftoverPlaces(config)) {
-    if (place.filename() == kSwapDirectory) continue;  // A start finishes or removes it before it gets here.
-    if (!HoldsClearData(place) || IsConfiguredPlace(config, place)) continue;
-    const std::string item = absl::StrCat(" ", place.string(), ";");
-    if (found.find(item) == std::string::npos) found += item;
-  }
-  if (found.empty()) return "";
-  found.pop_back();
-  return absl::StrCat(
-      "[encryption] is on, but these places hold old data in clear text:", found,
-      ". They may hold the only copy of some writes, such as those that a restored backup lacks. "
-      "Move them to a safe place, such as an encrypted disk, and start again. Nothing was changed");
+std::string FindEncryptionLeak(const Config& config) {
+  const std::string fault = FindPublicKeyFile(config);
+  return fault.empty() ? FindClearLeftovers(config) : fault;
 }
 
 }  // namespace keyway

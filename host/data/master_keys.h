@@ -18,10 +18,8 @@ std::string LoadMasterKeys(const Config& config, bool keeps_form, KeySource* key
 // Validates the key file for --check-config. The key command is not run, because it may have side effects.
 void CheckMasterKeyFile(const Config& config, std::vector<ConfigError>* errors);
 
-// Returns a warning if every user of the machine can read or change the key file.
-std::string ReviewMasterKeyFile(const Config& config);
-
-// Returns an error text if encryption is on, and data in clear text lies outside the store and the log that get converted.
-std::string FindClearLeftovers(const Config& config);
+// Returns an error text if every user of the machine can read or change the key file, or if encryption is on and data in
+// clear text lies outside the store and the log that get converted.
+std::string FindEncryptionLeak(const Config& config);
 
 }  // namespace keyway

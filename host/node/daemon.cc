@@ -467,10 +467,7 @@ class Daemon {
   }
 
   std::string PrepareEncryption() {
-    if (const std::string warning = ReviewMasterKeyFile(config_); !warning.empty()) {
-      Log(&logger_, KW_LOG_WARN, "master_key_unprotected", {{"reason", warning}});
-    }
-    const std::string fault = FindClearLeftovers(config_);
+    const std::string fault = FindEncryptionLeak(config_);
     return fault.empty() ? LoadMasterKeys(config_, /*keeps_form=*/false, &keys_) : fault;
   }
 

@@ -196,7 +196,7 @@ int FinishRestartCheck(const RestartCheckRequest& request, const Config& config,
     std::vector<ConfigError> warnings;
     CheckDeployment(config, plugins.ListenClientUrls(), &errors, &warnings);
     CheckStartFiles(config, &errors, &warnings);
-    if (std::string fault = FindClearLeftovers(config); !fault.empty())
+    if (std::string fault = FindEncryptionLeak(config); !fault.empty())
       errors.push_back({{}, std::move(fault)});
   }
   // A plugin does not say why it rejects a file, so any of its errors may be one that root would not get.

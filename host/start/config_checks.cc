@@ -81,7 +81,7 @@ void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vecto
   std::vector<ConfigError> warnings = plugins.warnings();
   CheckDeployment(config, plugins.ListenClientUrls(), errors, &warnings);
   CheckMasterKeyFile(config, errors);
-  if (std::string fault = FindClearLeftovers(config); !fault.empty())
+  if (std::string fault = FindEncryptionLeak(config); !fault.empty())
     errors->push_back({{}, std::move(fault)});
   CheckStartFiles(config, errors, &warnings);
   CheckObserverDirectories(config, plugins,

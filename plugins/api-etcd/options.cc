@@ -138,8 +138,8 @@ Options ReadOptions(const ConfigReader& config) {
   options.listen = config.Strings("listen");
   if (!config.Has("listen")) options.listen = {"http://127.0.0.1:2379"};
   options.http_listen = config.Strings("http_listen");
-  options.json_gateway = config.Bool("json_gateway", true);
-  options.console_certificate_login = config.Bool("console_certificate_login", false);
+  options.gateway.is_enabled = config.Bool("json_gateway", true);
+  options.gateway.console_certificate_login = config.Bool("console_certificate_login", false);
   options.probe_listen = config.Strings("probe_listen");
   options.io_threads = static_cast<uint32_t>(config.Int("io_threads", 1));
   options.max_request_bytes = static_cast<size_t>(config.Int("max_request_bytes", 1572864));

@@ -40,8 +40,10 @@ struct Options {
   bool host_names_enforced = false;
   std::vector<std::string>
       own_host_names;  // `host_names`, and the hosts of the URLs that the node advertises or binds.
-  bool json_gateway = true;
-  bool console_certificate_login = false;
+  struct {
+    bool is_enabled = true;
+    bool console_certificate_login = false;
+  } gateway;
   bool streams_end_with_token = false;
   bool latency_histograms = true;
   std::vector<std::string> cors_origins;

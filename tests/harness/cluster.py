@@ -480,6 +480,7 @@ class Cluster:
         """A file for [encryption] key_file, which is created at the first use."""
         path = self.directory / "master.key"
         if not path.exists():
+            path.touch(0o640)
             path.write_text(os.urandom(32).hex() + "\n")
         return path
 

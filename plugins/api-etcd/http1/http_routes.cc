@@ -250,7 +250,7 @@ void HttpQuery::StartMount(const HttpRequest& request, std::string_view path, st
   }
   MountAnswer answer = CallMount(*maybe_mount_, request.method, path, query);
   if (!answer.forward_to.empty()) {
-    if (io_->server().options.json_gateway) return StartGateway(request, answer.forward_to);
+    if (io_->server().options.gateway.is_enabled) return StartGateway(request, answer.forward_to);
     return Respond(
         ErrorResponse({KW_UNIMPLEMENTED,
                        "the api-etcd option json_gateway is false. Enable it, or run `keywayctl console`."}));
@@ -275,7 +275,7 @@ void HttpQuery::SendHeld() {
 }
 
 void HttpQuery::StartGateway(const HttpRequest& request, std::string_view path) {
-  if (!io_->server().options.json_gateway) return Respond(NotFound());
+  if (!io_->server().options.gateway.is_enabled) return Respond(NotFound());
   if (!CheckConfinement(request)) return;
   const bool is_backup = path == kBackupPath;
   const std::string_view rpc = is_backup ? MethodOf(Rpc::kSnapshot).path : RpcOfPath(path);
@@ -283,7 +283,7 @@ void HttpQuery::StartGateway(const HttpRequest& request, std::string_view path) 
   if (request.method != "POST") return Respond(ErrorResponse({KW_UNIMPLEMENTED, "Method Not Allowed"}));
   LocalCall::Metadata metadata;
   // This marker makes the RPC identify its caller by token only, never by the connection's certificate, as in etcd.
-  if (maybe_mount_ == nullptr || !io_->server().options.console_certificate_login)
+  if (maybe_mount_ == nullptr || !io_->server().options.gateway.console_certificate_login)
     metadata.emplace_back("grpcgateway-accept", "application/json");
   const Status status = ReadGatewayMetadata(request, &metadata);
   if (status.code != KW_OK) return Respond(ErrorResponse(status));

@@ -5,9 +5,11 @@ import base64
 import functools
 import json
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
+import tempfile
 
 import pytest
 
@@ -117,12 +119,8 @@ def test_key_files_from_other_editors_and_commands_that_start_an_agent(make_node
         key_file.write_bytes(content)
         assert advice in start_and_fail(node, 1)
     key_file.write_bytes("# Keys\r\n".encode("utf-8-sig") + text.encode("utf-8-sig"))
-    for permissions in (0o644, 0o640):
-        key_file.chmod(permissions)
-        logged = len(node.log())
-        assert restart(node) == contents
-        assert ("master_key_unprotected" in node.log()[logged:]) == (permissions == 0o644)
-        assert node.stop() == 0
+    assert restart(node) == contents
+    assert node.stop() == 0
     agent = tmp_path / "agent.pid"
     script = f"sleep 600 & echo $! > {agent}; cat {key_file}"
     node.encryption = [f"key_command = {json.dumps(['sh', '-c', script])}"]
@@ -130,6 +128,20 @@ def test_key_files_from_other_editors_and_commands_that_start_an_agent(make_node
         assert restart(node) == contents
     finally:
         os.kill(int(agent.read_text()), signal.SIGKILL)
+
+
+def test_a_key_file_that_every_user_can_read_stops_the_start(make_node):
+    node, contents = make_node(check="off")
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        key_file = pathlib.Path(shutil.copy(node.cluster.master_key_file, folder))
+        node.encryption = [f'key_file = "{key_file}"']
+        key_file.chmod(0o644)
+        assert restart(node) == contents, "the directory keeps other users out"
+        assert node.stop() == 0
+        key_file.parent.chmod(0o755)
+        assert "Run chmod o-rw on it" in start_and_fail(node, 1)
+        key_file.chmod(0o640)
+        assert restart(node) == contents
 
 
 def test_a_key_command_finds_no_credentials_in_the_data_directory(make_node, monkeypatch):
