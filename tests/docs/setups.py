@@ -127,6 +127,7 @@ class Encrypted(Setup):
 
     def install(self) -> None:
         key = self.folder / "master.key"
+        key.touch(0o640)
         key.write_text(new_key())
         self.encryption, self.save_flags = (
             f'[encryption]\nkey_file = "{key}"\n',
