@@ -25,7 +25,8 @@ constexpr const char* kAccessOrData[] = {
     "auth.*", "admission.*", "observer.audit-*", "limits.*", "compaction.*", "cluster.strict_reconfig_check",
     "encryption.backups", "encryption.allow_clear_members", "*.peer_name_check", "storage.*-memory", "log.*-memory",
     "backup.*every", "backup.*.keep", "backup.*.retention", "backup.*.members", "http.*.read_only", "*.secret_prefixes",
-    "api.*.max_re*_bytes", "*.json_gateway", "*.cors_origins", "*.host_names_enforced", "*.streams_end_with_token"};
+    "api.*.max_re*_bytes", "*.json_gateway", "*.cors_origins", "*.host_names_enforced", "*.streams_end_with_token",
+    "*.console_certificate_login"};
 // These exceptions only tune a plugin, or have a finding of their own.
 constexpr const char* kHarmless[] = {
     "*timeout", "*_interval", "*.threads", "*.connections", "*.queue_size", "*.cache_bytes", "*.bcrypt_cost",

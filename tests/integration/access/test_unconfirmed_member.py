@@ -55,7 +55,9 @@ def list_served(node, token):
             return False
 
     with concurrent.futures.ThreadPoolExecutor(len(calls)) as pool:
-        return {name for name, result in zip(calls, pool.map(is_served, calls.values()), strict=True) if result}
+        return {
+            name for name, result in zip(calls, pool.map(is_served, calls.values()), strict=True) if result
+        }
 
 
 @pytest.mark.slow
@@ -82,7 +84,12 @@ def test_a_member_that_restarts_alone_reveals_no_data_and_can_be_diagnosed(make_
     wait_until("the probe passes", lambda: send(stale.endpoint, "/livez", method="GET").status == 200)
 
     assert "has no leader" in run_ctl([stale], *login, "doctor", code=1).stdout
-    for command in (["events"], ["settings", "list"], ["limit", "list"], ["support-bundle", tmp_path / "a.tar"]):
+    for command in (
+        ["events"],
+        ["settings", "list"],
+        ["limit", "list"],
+        ["support-bundle", tmp_path / "a.tar"],
+    ):
         run_ctl([stale], *login, *command)
     assert list_served(stale, token) == set()
     report = send(stale.endpoint, "/v3/keyway/cluster/inspect", {}, {"Authorization": token or ""}).json

@@ -156,7 +156,9 @@ def test_a_renamed_issuer_admits_nobody_until_its_setting_is_renewed(make_cluste
     node = enable_auth(cluster.start().one)
     set_setting(node, "auth-oidc.group_roles", '["ops=b"]', "--user=root:secret")
 
-    restart_with_sections(node, [*base, *static_section(tmp_path, key, issuer=renamed, group_roles=["dev=b"])])
+    restart_with_sections(
+        node, [*base, *static_section(tmp_path, key, issuer=renamed, group_roles=["dev=b"])]
+    )
 
     def is_suspended():
         result = put(node, key.issue(renamed), b"b1")

@@ -290,8 +290,9 @@ async function requestTokens(config, provider, grant, [claim, value]) {
   if (claims[claim] !== value)
     throw new Error(`the ID token belongs to another login, because its ${claim} differs. Try again`);
   const credential = chooseCredential(config, response);
-  const expiresInS = Number.parseFloat(response.expires_in);
-  const accessLifetimeS = credential === response.id_token || Number.isNaN(expiresInS) ? Infinity : expiresInS;
+  const expiresInS = Number.parseFloat(String(response.expires_in));
+  const accessLifetimeS =
+    credential === response.id_token || Number.isNaN(expiresInS) ? Infinity : expiresInS;
   return {
     credential,
     idToken: String(response.id_token),
