@@ -70,7 +70,7 @@ keywayctl member prune --keep=a
 keywayctl move-leader $(keywayctl member list | cut -d, -f1)
 keywayctl downgrade validate 3.6.0; keywayctl downgrade enable 3.6.0; keywayctl downgrade cancel
 keywayctl plugin list
-keywayctl plugin inspect $plugins/storage-lmdb.so
+keywayctl plugin inspect $plugins/storage-lmdb.so; keywayctl plugin inspect --running api-etcd
 keywayctl plugin check $plugins/storage-lmdb.so
 
 keywayctl snapshot save full.db

@@ -86,9 +86,6 @@ func serve(w http.ResponseWriter, r *http.Request) {
 
 func main() {
 	flag.Parse()
-	if *lifetime <= 0 {
-		log.Fatal("-lifetime must be positive, because Keyway refuses a login that has already expired")
-	}
 	if info, err := os.Lstat(*socket); err == nil && info.Mode().Type() == os.ModeSocket {
 		os.Remove(*socket) // An earlier run has left it behind.
 	}

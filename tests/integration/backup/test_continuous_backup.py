@@ -37,7 +37,7 @@ def restore_copy(make_cluster, label):
         name = f"{label}-copy{len(copies)}"
         cluster = make_cluster(1, start=False, name=name, tls="0", encryption="1" if key else "0")
         if key:
-            shutil.copy(key, cluster.master_key_file)
+            shutil.copyfile(key, cluster.master_key_file)
         copies.append(cluster.one)
         restore(cluster.one, source, *arguments, "--keep-revisions", **options)
         cluster.one.start()

@@ -171,6 +171,7 @@ def test_saving_encrypts_on_request_and_an_export_is_plain_by_default(node, tmp_
 def test_stored_data_of_encryption_format_1_opens(node):
     record = stored_data.read_record("encryption1/killed")
     stored_data.unpack("encryption1/killed", node.cluster.directory)
+    node.cluster.master_key_file.chmod(0o600)
     node.storage = "lmdb"
     set_mode(node, "encrypt")
     assert find_secrets(read_files(node.cluster.directory)) == set()

@@ -196,6 +196,7 @@ def test_clear_text_that_replace_set_aside_is_not_offered_for_deletion(make_clus
     node = make_cluster(1, tls="0", encryption="0").one
     node.stop()
     (tmp_path / "master.key").write_text(new_key())
+    (tmp_path / "master.key").chmod(0o640)
     node.encryption = [f'key_file = "{tmp_path / "master.key"}"']
     restore(node, backup, "--replace")
 

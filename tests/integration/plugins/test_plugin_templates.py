@@ -245,6 +245,7 @@ def test_a_new_engine_is_restored_and_encrypted(start, language, tmp_path):
     shutil.rmtree(node.data_dir)
     ctl_at(node, "snapshot", "restore", tmp_path / "backup.db", "--config", node.config_path)
     (tmp_path / "master.key").write_text("ab" * 32)
+    (tmp_path / "master.key").chmod(0o640)
     text = node.config()
     node.config = lambda: f'{text}\n[encryption]\nkey_file = "{tmp_path}/master.key"\n'
 

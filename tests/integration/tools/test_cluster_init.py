@@ -230,6 +230,7 @@ def run_packaged_node(admin, command):
 
 def encrypt_shared_settings(admin):
     (admin.folder / "master.key").write_text("ab" * 32)
+    (admin.folder / "master.key").chmod(0o640)
     append(
         admin.folder / "keyway-cluster/shared.toml", f"[encryption]\nkey_file = '{admin.folder}/master.key'\n"
     )
