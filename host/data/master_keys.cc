@@ -97,7 +97,7 @@ Paths ListPlacesOfDataDirectory(const Config& config, const std::filesystem::pat
   for (const std::filesystem::path& entry : layout::ListEntries(data_dir)) {
     if (entry.extension() == layout::kRewriteSuffix) {
       places.push_back(entry / layout::kRewriteStore);
-    } else if (MayHoldStore(config, entry) || IsClearDatabase(entry) || IsClearDatabase(entry / "snap/db")) {
+    } else if (MayHoldStore(config, entry) || IsClearDatabase(entry / "snap/db")) {
       places.push_back(entry);
     }
   }
@@ -142,6 +142,47 @@ bool IsConfiguredPlace(const Config& config, const std::filesystem::path& place)
          });
 }
 
+// Returns whether `file` is a backup to restore, or lies in a destination whose backups are clear text by choice. A file that
+// is newer than the encryption is no forgotten copy either: etcd's backup jobs write there, and must not stop the next start.
+bool IsExpectedBackup(const Config& config, const std::filesystem::path& file) {
+  const auto holds_file = [&](const std::string& path) { return IsInsideDirectory(file, path); };
+  const auto is_newer_than_key = [&](const std::filesystem::path& store) {
+    std::error_code code;
+    const auto encrypted_at = std::filesystem::last_write_time(store / KW_ENCRYPTED_KEY_FILE, code);
+    return !code && std::filesystem::last_write_time(file, code) > encrypted_at;
+  };
+  return std::ranges::any_of(config.policy.start.restore_from, holds_file) ||
+         std::ranges::any_of(config.plugins, [&](const PluginSection& section) {
+           if (section.kind == "storage") return is_newer_than_key(StackDirectory(config, section));
+           return section.kind == "backup" && !config.encryption->covers_backups &&
+                  std::ranges::any_of(section.raw.values, holds_file, &RawValue::text);
+         });
+}
+
+// Adds the stores and the folders of backups at any depth below `directory`, unless `places` already covers them.
+void AddNestedCopies(const Config& config, const std::filesystem::path& directory, bool seeks_stores,
+                     Paths* places) {
+  std::error_code ignored;
+  for (const std::filesystem::path& entry : layout::ListEntries(directory)) {
+    const bool is_covered = std::ranges::count(*places, entry) != 0 && HoldsClearData(entry) &&
+                            !IsConfiguredPlace(config, entry);
+    if (is_covered || entry.filename() == kSwapDirectory || std::filesystem::is_symlink(entry, ignored)) continue;
+    if (std::filesystem::is_directory(entry, ignored)) {
+      const bool is_foreign = seeks_stores && !IsEncryptedDirectory(entry) && !IsUsedByPlugin(config, entry);
+      if (is_foreign && layout::HoldsShippedStore(entry)) {
+        places->push_back(entry);
+      } else {
+        AddNestedCopies(config, entry, is_foreign, places);
+      }
+    } else if (IsClearDatabase(entry) && !IsExpectedBackup(config, entry)) {
+      // The other files of a backup's chain are clear text too.
+      const bool is_in_use = IsConfiguredPlace(config, directory) || IsEncryptedDirectory(directory) ||
+                             IsInsideDirectory(config.data_dir, directory);
+      places->push_back(is_in_use ? entry : directory);
+    }
+  }
+}
+
 // The packaged service's home is its data directory. Credentials there would open the disk that they are on.
 std::string RunKeyCommand(const Config& config, KeySource* keys) {
   const std::vector<std::string>& command = config.encryption->key_command;
@@ -157,7 +198,9 @@ std::string RunKeyCommand(const Config& config, KeySource* keys) {
 std::string FindClearLeftovers(const Config& config) {
   if (!config.encryption || config.encryption->decrypts) return "";
   std::string found;
-  for (const std::filesystem::path& place : ListLeftoverPlaces(config)) {
+  Paths places = ListLeftoverPlaces(config);
+  AddNestedCopies(config, config.data_dir, /*seeks_stores=*/true, &places);
+  for (const std::filesystem::path& place : places) {
     if (place.filename() == kSwapDirectory) continue;  // A start finishes or removes it before it gets here.
     if (!HoldsClearData(place) || IsConfiguredPlace(config, place)) continue;
     const std::string item = absl::StrCat(" ", place.string(), ";");

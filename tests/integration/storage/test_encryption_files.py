@@ -38,7 +38,7 @@ def test_old_data_in_clear_text_stops_the_start(make_node):
     data = node.data_dir
     places = ["removed-1/storage", "removed-2/log", "log/removed-3", "auto-restoring/storage", "observer"]
     places += ["old-engine", "new-engine.rewrite/store", "before-cluster-20260101-120000"]
-    places += ["member/snap/removed-0", "member/wal/removed-0", "removed-1/log/removed-0"]
+    places += ["old/copy/storage", "member/snap/removed-0", "member/wal/removed-0", "removed-1/log/removed-0"]
     for place in places:
         (data / place).mkdir(parents=True)
         (data / place / "data.mdb").write_bytes(b"secret-value")
@@ -64,16 +64,24 @@ def test_a_clear_backup_in_the_data_directory_fails_the_check_and_the_start(make
     node.stop()
     (node.data_dir / "member.bak/snap").mkdir(parents=True)
     shutil.copy(node.data_dir / "snapshot", node.data_dir / "member.bak/snap/db")
+    (node.data_dir / "backups/daily").mkdir(parents=True)
+    for nested in ("backups/daily/full.db", "storage/clear.db"):
+        shutil.copy(node.data_dir / "snapshot", node.data_dir / nested)
     set_mode(node, "encrypt")
 
     log = start_and_fail(node, 1)
     command = [paths.KEYWAYD, "--config", node.config_path, "--check-config"]
     checked = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
 
-    for name in ("snapshot", "member.bak"):
+    for name in ("snapshot", "member.bak", "backups/daily", "storage/clear.db"):
         assert str(node.data_dir / name) in log and str(node.data_dir / name) in checked.stderr
         shutil.move(node.data_dir / name, node.directory)
     assert checked.returncode == 2 and restart(node) == contents
+
+    # A job that runs etcdctl must not keep the member from returning after a power failure.
+    run_ctl(node, "snapshot", "save", node.data_dir / "nightly.db", "--allow-clear-text")
+    node.kill()
+    assert restart(node) == contents
 
 
 @pytest.mark.parametrize("mode", ["off", "encrypt"])
