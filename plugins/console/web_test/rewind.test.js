@@ -26,6 +26,14 @@ test("the console follows the rules of keywayctl rewind", () => {
   }
 });
 
+test("a released lock is not recreated", () => {
+  const earlier = { value: new Uint8Array(), lease: 0xabn };
+  const actions = ["/lock/ab", "/service/1ab"].map((name) =>
+    chooseAction({ key: new TextEncoder().encode(name), earlier }, false, new Set()),
+  );
+  assert.deepEqual(actions, ["keep", "create"]);
+});
+
 test("writes that free space come first", () => {
   const actions = orderWrites(steps).map(({ row }) => row.rewind);
   assert.deepEqual(actions.slice(0, 2), ["delete", "shrink"]);

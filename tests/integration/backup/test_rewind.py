@@ -302,6 +302,17 @@ def test_a_key_with_a_live_lease_is_skipped_and_reported(node):
     assert read_prefix(node, b"/a/") == expected | {b"/a/lock/key": b"v"}
 
 
+def test_a_released_lock_is_not_recreated(node):
+    node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=0xAB, TTL=3600))
+    for key in (b"/a/lock/ab", b"/a/service/1ab"):
+        revision = node.client.KV.Put(rpc.PutRequest(key=key, lease=0xAB)).header.revision
+    delete_prefix(node, b"/a/")
+
+    run_ctl(node, "rewind", "/a/", "--revision", revision, "--yes")
+
+    assert list(read_prefix(node, b"/a/")) == [b"/a/service/1ab"]
+
+
 def test_keys_keep_a_live_lease_and_are_skipped_or_detached_from_an_ended_one(node):
     for lease, key in ((1, b"/live"), (2, b"/ended"), (3, b"/ending")):
         node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=lease, TTL=3600))

@@ -5,6 +5,7 @@
 #include <unordered_map>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "output/progress.h"
 #include "rewind/key_pages.h"
 
@@ -35,6 +36,7 @@ class RewindPlanner {
       ++plan_->kept_keys;
       return {};
     }
+    if (maybe_current == nullptr && IsLockKey(*maybe_earlier)) return {};
     change.head.seen_revision = seen_revision;
     if (maybe_current != nullptr) change.head.mod_revision = maybe_current->mod_revision();
     if (maybe_earlier != nullptr) return PlanWrite(*maybe_earlier, maybe_current, std::move(change));
@@ -47,6 +49,11 @@ class RewindPlanner {
   // The lease's holder relies on such a key, for example as a lock, and is not notified if the key changes.
   static bool HasLease(const mvccpb::KeyValue* maybe_current) {
     return maybe_current != nullptr && maybe_current->lease() != 0;
+  }
+
+  // etcd's locks and elections name a key after its lease. Recreating a released one would block all other clients.
+  static bool IsLockKey(const mvccpb::KeyValue& pair) {
+    return pair.lease() != 0 && pair.key().ends_with(absl::StrCat("/", absl::Hex(pair.lease())));
   }
 
   // The current key's revisions can prove that the backup would undo a write from before the requested time.

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Decides what a rewind does with each key. tools/ctl/rewind/rules.json lists the rules, which keywayctl follows too.
-import { areEqual } from "../lib/bytes.js";
+import { areEqual, toLatin1 } from "../lib/bytes.js";
 
 /** @typedef {{value: Uint8Array, lease: bigint}} Content */
-/** @typedef {{earlier?: Content, current?: Content}} Versions A missing version means an absent key. */
+/** @typedef {{key?: Uint8Array, earlier?: Content, current?: Content}} Versions A missing version means an absent key. */
 
 /**
  * @param {Content | undefined} left
@@ -18,11 +18,14 @@ export const isSame = (left, right) =>
  * @param {Set<bigint>} endedLeases
  * @returns {"keep" | "skip" | "create" | "change" | "shrink" | "delete"}
  */
-export function chooseAction({ earlier, current }, isMissingOnly, endedLeases) {
+export function chooseAction({ key, earlier, current }, isMissingOnly, endedLeases) {
   if ((isMissingOnly && current) || isSame(earlier, current)) return "keep";
   // The lease's holder relies on such a key, for example as a lock.
   if (current?.lease) return "skip";
   if (!earlier) return "delete";
+  // etcd's locks and elections name a key after its lease. Recreating a released one would block all other clients.
+  const isLock = key && earlier.lease && toLatin1(key).endsWith(`/${earlier.lease.toString(16)}`);
+  if (isLock && !current) return "keep";
   if (endedLeases.has(earlier.lease)) return isSame({ ...earlier, lease: 0n }, current) ? "keep" : "skip";
   if (!current) return "create";
   return earlier.value.length < current.value.length ? "shrink" : "change";
