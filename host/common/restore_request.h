@@ -8,7 +8,7 @@ namespace keyway::restore_request {
 // These environment variables hold numbers: 1 for --replace, and the size of the backup's records.
 inline constexpr char kReplaceVariable[] = "KEYWAY_INTERNAL_RESTORE_REPLACES";
 inline constexpr char kBytesVariable[] = "KEYWAY_INTERNAL_RESTORE_BYTES";
-// The revision after a bump, or 0. keywayd refuses it if the member's earlier data has gone beyond it.
+// The highest revision that the bump safely passes, or 0. keywayd refuses if the member's earlier data has gone beyond it.
 inline constexpr char kBumpedRevisionVariable[] = "KEYWAY_INTERNAL_RESTORE_BUMPED_REVISION";
 // With 1, keywayd reports the size of the new store, and installs that store only after an item of the kind kInstallItem.
 inline constexpr char kConfirmVariable[] = "KEYWAY_INTERNAL_RESTORE_CONFIRMS";

@@ -16,6 +16,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "absl/container/flat_hash_set.h"
 #include "backup/continuous/segment.h"
 #include "backup/encrypted_file.h"
 #include "backup/increment.h"
@@ -390,15 +391,20 @@ int64_t BackupFile::ReadEndRevision() const {
   return end;
 }
 
-bool BackupFile::HasAnyValue() const {
-  bool has_value = false;
+bool BackupFile::HasLiveKey() const {
+  absl::flat_hash_set<size_t> live_hashes;
+  const auto apply = [&live_hashes](std::string_view key, std::string_view value) {
+    BackupRecord record;
+    if (!ReadRecord(key, value, &record) || record.key.empty()) return true;
+    const size_t hash = std::hash<std::string_view>()(record.key);
+    record.is_tombstone ? (void)live_hashes.erase(hash) : (void)live_hashes.insert(hash);
+    return true;
+  };
   std::string error;
-  const bool is_read = database_.Scan("key", &error, [&has_value](std::string_view key, std::string_view value) {
-    has_value = key.size() == kRevisionBytes && !value.empty();
-    return !has_value;
-  });
+  const bool is_read = database_.ScanLeaf("key", &error, [](size_t children) { return children - 1; }, apply) &&
+                       (!live_hashes.empty() || database_.Scan("key", &error, apply));
   if (!is_read && read_error_.empty()) read_error_ = path_ + ": " + error;
-  return has_value;
+  return !live_hashes.empty();
 }
 
 void BackupFile::VisitRecords(int64_t after, int64_t up_to,

@@ -107,8 +107,8 @@ class BackupFile {
 
   // Returns summary().end() from the last page of the records. This and the next method also work after OpenUnverified().
   int64_t ReadEndRevision() const;
-  // Returns whether any record is a put. It stops at the first one.
-  bool HasAnyValue() const;
+  // Returns whether any key exists at the end. It reads all records only if the last page has no such key.
+  bool HasLiveKey() const;
 
   // Of a bucket; nothing if it is not there. Check read_error() afterwards.
   void Visit(std::string_view bucket,

@@ -18,6 +18,7 @@ struct BackupKeys::State {
   size_t next = 0;
   int64_t revision = 0;
   uint64_t cluster_id = 0, history = 0;
+  bool is_encrypted = false;
   std::string error;
 };
 
@@ -36,6 +37,7 @@ absl::Status BackupKeys::Open(const Query& query) {
   query.on_progress("selecting the keys", 0, 0);
   state_->revision = found.state->revision();
   state_->cluster_id = found.GetCluster();
+  state_->is_encrypted = found.state->is_encrypted();
   for (const BackupHistory& branch : found.folder.histories) {
     if (branch.id == found.GetHistory()) state_->history = branch.history;
   }
@@ -57,6 +59,7 @@ absl::Status BackupKeys::Open(const Query& query) {
 int64_t BackupKeys::revision() const { return state_->revision; }
 uint64_t BackupKeys::cluster_id() const { return state_->cluster_id; }
 uint64_t BackupKeys::history() const { return state_->history; }
+bool BackupKeys::is_encrypted() const { return state_->is_encrypted; }
 const std::string& BackupKeys::error() const { return state_->error; }
 
 bool BackupKeys::ReadNext(mvccpb::KeyValue* out) {

@@ -33,6 +33,7 @@ class BackupKeys {
   uint64_t cluster_id() const;
   // The history of the backups, or 0 for a single file.
   uint64_t history() const;
+  bool is_encrypted() const;
 
   // Sets `out` to the next key in ascending order. Returns false at the end, or after a failure that error() describes.
   bool ReadNext(mvccpb::KeyValue* out);

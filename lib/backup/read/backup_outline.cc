@@ -34,7 +34,7 @@ HistoryRecord ReadBackupHistory(const BackupFile& file) {
 
 absl::StatusOr<BackupOutline> ReadBackupOutline(const BackupFile& file) {
   BackupOutline outline = {.revision = file.ReadEndRevision(),
-                           .is_empty = !file.is_increment() && !file.HasAnyValue(),
+                           .is_empty = !file.is_increment() && !file.HasLiveKey(),
                            .history = ReadBackupHistory(file)};
   file.Visit("members",
              [&outline](std::string_view id, std::string_view) { outline.member_ids.emplace(id); });
@@ -44,6 +44,12 @@ absl::StatusOr<BackupOutline> ReadBackupOutline(const BackupFile& file) {
 
 absl::Status CheckSupersedes(const BackupOutline& fresh, const BackupOutline& old) {
   const std::optional<int64_t> shared_end = FindSharedEnd(fresh, old);
+  if (!shared_end && (fresh.history.empty() || old.history.empty())) {
+    return absl::FailedPreconditionError(
+        absl::StrCat("it ends at revision ", old.revision,
+                     ", and has other members than the new backup, so it may be of another cluster. A cluster that "
+                     "was restored from etcd's backup gets this error until that file is gone"));
+  }
   if (!shared_end) {
     return absl::FailedPreconditionError(
         absl::StrCat("it is a backup of another cluster or history, at revision ", old.revision,

@@ -16,7 +16,7 @@ namespace keyway {
 
 struct BackupOutline {
   int64_t revision = 0;
-  bool is_empty = false;  // It is a full backup without any version of any key.
+  bool is_empty = false;  // It is a full backup in which no key exists at the end.
   HistoryRecord history;  // Backups of etcd, and those from before cluster version 6, have none.
   std::set<std::string> member_ids;
 };

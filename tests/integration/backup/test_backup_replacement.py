@@ -72,6 +72,7 @@ def test_an_older_state_of_the_same_cluster_needs_the_flag(node, file, tmp_path)
 def test_a_cluster_that_lost_its_data_keeps_the_backup_of_that_data(node, file, tmp_path):
     ctl("snapshot", "save", file, node=node)
     ctl("del", "key", node=node)
+    check_kept(file, "the new backup has none", "snapshot", "save", node=node)
     ctl("compaction", "--physical", 3, node=node)
     check_kept(file, "the new backup has none", "snapshot", "save", node=node)
 

@@ -32,6 +32,26 @@ def check_needs_flag(file: pathlib.Path, *words: object) -> None:
     check_file(file, is_clear=True)
 
 
+def test_a_copy_into_a_cluster_without_encryption_needs_the_flag(
+    make_cluster: Any, label: str, tmp_path: pathlib.Path
+) -> None:
+    source = make_cluster(1, tls="0", encryption="1").one
+    clear = make_cluster(1, tls="0", encryption="0", name=f"{label}-clear").one
+    revision = source.client.put(b"/s/key", b"secret").header.revision
+    key = f"--encryption-key-file={source.cluster.master_key_file}"
+    run_ctl(source, "snapshot", "save", tmp_path / "e.db", key)
+    rewind = ("rewind", "/s/", f"--revision={revision}", "--from", tmp_path / "e.db", key, "--yes")
+
+    assert ALLOW in run_ctl(source, "make-mirror", clear.endpoint, code=1).stderr
+    assert ALLOW in run_ctl(clear, *rewind, code=1).stderr
+    assert not clear.client.get(b"/s/key").kvs
+
+    source.client.put(b"/s/key", b"later")
+    for node, flags in ((source, []), (clear, [ALLOW])):
+        run_ctl(node, *rewind, *flags)
+        assert node.client.get(b"/s/key").kvs[0].value == b"secret"
+
+
 @pytest.mark.slow
 def test_each_command_needs_the_flag_for_clear_text(make_cluster: Any, tmp_path: pathlib.Path) -> None:
     node, contents = make_stopped_node(make_cluster)

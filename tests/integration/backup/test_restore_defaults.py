@@ -109,6 +109,16 @@ def test_a_second_restore_of_one_file_starts_above_the_first_without_any_trace_o
         node.stop()
 
 
+def test_a_repeated_restore_is_refused_although_a_crash_hid_the_last_writes(make_nodes, backup):
+    cluster = make_nodes("three", 3)
+    assert all("--bump-revision=" in restore(node, backup) for node in cluster)
+    node = cluster.start().nodes["a"]
+    assert node.stop() == 0  # Its record of revisions ends at the bump.
+    cluster.nodes["b"].client.put(b"key", b"later")
+
+    assert f"reached revision {BUMP + 3}" in restore(node, backup, "--replace", code=1)
+
+
 def test_members_agree_and_refuse_to_repeat_their_revisions(make_nodes, backup):
     cluster = make_nodes("three", 3)
     results = [restore_as_json(node, backup) for node in cluster]

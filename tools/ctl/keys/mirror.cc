@@ -9,9 +9,11 @@
 #include "commands.h"
 #include "keys/kv.h"
 #include "output/output.h"
+#include "cli/etcd_names.h"
 #include "cli/password.h"
 #include "client/watcher.h"
 #include "prefix/closed_prefixes.h"
+#include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl {
 namespace {
@@ -21,7 +23,7 @@ constexpr size_t kBatchBytesMax = 1 << 20;  // A member refuses requests of more
 
 struct MirrorFlags {
   std::string prefix, destination_prefix, certificate_file, key_file, ca_file, user, password;
-  bool without_prefix = false, is_insecure = true;
+  bool without_prefix = false, is_insecure = true, allows_clear_text = false;
   int64_t revision = 0, operations_max = 128;
 };
 
@@ -223,6 +225,13 @@ int RunMirror(const Context& context, const MirrorFlags& flags, const Arguments&
     Client client(destination);
     if (const int code = client.Connect(); code != kOk) return client.Report(code);
   }
+  if (!flags.allows_clear_text && !RunsAsEtcdTool()) {
+    Client source(context);
+    if (const int code = source.Connect(); code != kOk) return source.Report(code);
+    const absl::Status status = CheckCopyStaysEncrypted(QueryEncryption(context, source.endpoint()), source.endpoint(),
+                                                        destination, arguments[0]);
+    if (!status.ok()) return Fail(kError, MessageOf(status));
+  }
   return Mirror(context, destination, flags).Run();
 }
 
@@ -230,9 +239,10 @@ int RunMirror(const Context& context, const MirrorFlags& flags, const Arguments&
 
 void AddMirrorCommand(Command* root, const Context* context) {
   auto flags = std::make_shared<MirrorFlags>();
-  root->Add("make-mirror <destination>", "Copy keys to another cluster and keep them up to date",
-            [=](const Arguments& words) { return RunMirror(*context, *flags, words); })
-      ->Add("prefix", &flags->prefix, "Mirror only keys with this prefix.")
+  Command* const mirror = root->Add("make-mirror <destination>", "Copy keys to another cluster and keep them up to date",
+            [=](const Arguments& words) { return RunMirror(*context, *flags, words); });
+  AddClearTextFlag(mirror, &flags->allows_clear_text);
+  mirror->Add("prefix", &flags->prefix, "Mirror only keys with this prefix.")
       ->Add("rev", &flags->revision,
             "Skip the initial copy and mirror changes from this revision on. 0 copies all keys first.")
       ->Add("max-txn-ops", &flags->operations_max,

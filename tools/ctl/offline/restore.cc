@@ -422,7 +422,9 @@ std::string Restore(BackupState* state, const RestoreFlags& flags, const PrefixC
   std::signal(SIGPIPE, SIG_IGN);  // It says why it ends.
   DeleteAbandonedDownloads(store);
   const bool checks_quota = GetAdoptedIds() == nullptr;  // The launcher checks an adoption itself.
-  const int64_t bumped_revision = flags.bump == 0 || RunsAsEtcdTool() ? 0 : state->revision() + flags.bump;
+  // The member's record of its revisions lags after a crash, so the default bump must pass it by a margin.
+  const int64_t margin = flags.is_bump_default ? kRevisionBumpDefault / 100 : 0;
+  const int64_t bumped_revision = flags.bump == 0 || RunsAsEtcdTool() ? 0 : state->revision() + flags.bump - margin;
   Keywayd keywayd({absl::StrCat(restore_request::kReplaceVariable, "=", flags.replaces_data ? 1 : 0),
                    absl::StrCat(restore_request::kConfirmVariable, "=", checks_quota ? 1 : 0),
                    absl::StrCat(restore_request::kBumpedRevisionVariable, "=", bumped_revision),

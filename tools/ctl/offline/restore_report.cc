@@ -135,6 +135,10 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
       " on every voter before you start any of them, and check that all print this cluster ID. Set [cluster] "
       "state = \"existing\" on every member, unless it is \"auto\": with \"new\", members that were not "
       "restored would serve an empty store. With etcd's flags, that is --initial-cluster-state.";
+  if (flags.is_bump_default && IsRestoredByEachMember(flags) && !found.is_folder) {
+    text += "\nA file cannot show an earlier restore. If a cluster has already served from this file, restore every "
+            "voter again with --replace --bump-revision=" + std::to_string(10 * flags.bump) + ".";
+  }
   if (!flags.log_directory.empty()) {
     text += "\nThe log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
             " into the configuration, too.";

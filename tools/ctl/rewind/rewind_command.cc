@@ -30,6 +30,7 @@
 #include "rewind/change_writer.h"
 #include "rewind/key_pages.h"
 #include "rewind/plan.h"
+#include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl {
 namespace {
@@ -44,7 +45,7 @@ struct RewindFlags {
   RewindScope scope;
   std::string time, from, history, s3_endpoint, config_file, ended_leases = "skip";
   int64_t revision = 0;
-  bool is_confirmed = false, is_dry_run = false;
+  bool is_confirmed = false, is_dry_run = false, allows_clear_text = false;
   Command* command = nullptr;
 };
 
@@ -236,6 +237,12 @@ class Rewinder {
                           std::to_string(limit->last_revision) +
                           ". To use that history's later changes, add --history " + HexId(limit->id)};
     }
+    is_from_backups_ = true;
+    if (!flags_.allows_clear_text && !flags_.is_dry_run) {
+      status = CheckCopyStaysEncrypted(keys->is_encrypted(), "the source of " + flags_.from, client_.context(),
+                                       client_.endpoint());
+      if (!status.ok()) return {kError, MessageOf(status)};
+    }
     RewindScope scope = flags_.scope;
     if (keys->cluster_id() != 0 && keys->cluster_id() != header_.cluster_id()) {
       std::fprintf(stderr, "Warning: the backups are of cluster %s, and this is cluster %s.\n",
@@ -248,7 +255,6 @@ class Rewinder {
           std::to_string(keys->revision() + 1).c_str(), std::to_string(past.revision).c_str());
     }
     revision_ = keys->revision();
-    is_from_backups_ = true;
     plan_ = RewindPlan();
     const auto read = [&](mvccpb::KeyValue* out) {
       if (!keys->ReadNext(out)) out->Clear();
@@ -506,6 +512,7 @@ void AddRewindCommand(Command* root, const Context* context) {
       ->Add("yes,y", &flags->is_confirmed, "Write without asking.");
   AddS3Flag(command, &flags->s3_endpoint);
   AddKeyFileFlag(command, "Decrypt the backups in --from.");
+  AddClearTextFlag(command, &flags->allows_clear_text);
 }
 
 }  // namespace keyway::ctl

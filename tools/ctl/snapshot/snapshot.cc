@@ -261,7 +261,8 @@ std::string CheckSaveSource(const Context& context, const SaveFlags& flags, cons
   if (flags.is_as_etcdctl) return "";
   if (!source.doubt.empty() && !flags.allows_stale) {
     return "nothing was saved, because " + DescribeStaleSource(context, source) +
-           ". To save this member's data anyway, add --allow-stale";
+           ". To save this member's data anyway, add --allow-stale. If it has restarted without a quorum, stop it "
+           "and run `keywayctl export FILE --data-dir DIRECTORY` instead";
   }
   if (output.is_encrypted() || flags.output.allows_clear_text) return "";
   const absl::Status status =

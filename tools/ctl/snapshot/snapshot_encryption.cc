@@ -113,6 +113,12 @@ absl::Status CheckSourceIsClear(const absl::StatusOr<bool>& encrypts, const std:
       cause, ", and ", output, " would be in clear text. To accept that, add --allow-clear-text"));
 }
 
+absl::Status CheckCopyStaysEncrypted(const absl::StatusOr<bool>& encrypts, const std::string& source,
+                                     const Context& context, const std::string& endpoint) {
+  const absl::Status status = CheckSourceIsClear(encrypts, source, "the copy in " + endpoint);
+  return status.ok() || QueryEncryption(context, endpoint).value_or(false) ? absl::OkStatus() : status;
+}
+
 std::string GetExportKeys(const kw_keys** out) {
   if (std::string error = GetMasterKeys(out); !error.empty() || *out != nullptr) return error;
   return "--encrypt needs a master key. Nothing was saved. Add --encryption-key-file FILE, or name a stopped "

@@ -25,6 +25,10 @@ absl::StatusOr<bool> QueryEncryption(const Context& context, const std::string& 
 absl::Status CheckSourceIsClear(const absl::StatusOr<bool>& encrypts, const std::string& source,
                                 const std::string& output);
 
+// Like CheckSourceIsClear(), for data that is written to the member at `endpoint`. It also succeeds if that member encrypts.
+absl::Status CheckCopyStaysEncrypted(const absl::StatusOr<bool>& encrypts, const std::string& source,
+                                     const Context& context, const std::string& endpoint);
+
 // Finds the master keys for `export --encrypt`. Returns an error text if there are none.
 std::string GetExportKeys(const kw_keys** out);
 
