@@ -156,9 +156,16 @@ std::string FindMemberName(const keywaypb::ListSettingsResponse& list, uint64_t 
 void CheckSettings(const keywaypb::ListSettingsResponse& list, Diagnosis* diagnosis) {
   for (const keywaypb::MemberConfig& member : list.members())
     CheckMemberConfig(FindMemberName(list, member.id()), member, diagnosis);
+  // An option that a setting may be meant for has that setting's error too. Only the setting can be reset.
+  std::set<std::string> errors_of_settings;
   for (const keywaypb::Setting& setting : list.settings()) {
     for (const keywaypb::MemberSetting& member : setting.members()) {
-      if (member.error().empty()) continue;
+      if (setting.is_set()) errors_of_settings.insert(member.error());
+    }
+  }
+  for (const keywaypb::Setting& setting : list.settings()) {
+    for (const keywaypb::MemberSetting& member : setting.members()) {
+      if (member.error().empty() || (!setting.is_set() && errors_of_settings.contains(member.error()))) continue;
       diagnosis->Add(
           Cause::kSettingNotApplied, FindMemberName(list, member.member_id()),
           "cannot apply the setting " + setting.name() + ": " + member.error(),

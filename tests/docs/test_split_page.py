@@ -64,6 +64,8 @@ class Operator:
         output = str(self.admin.check(command.replace(PREFIX, self.prefix)))
         if shown is not None:
             lines = output.replace(self.prefix, PREFIX).splitlines()
+            if shown[0] == "...":
+                shown, lines = shown[1:], lines[1 - len(shown) :]
             if shown[-1] == "...":
                 shown, lines = shown[:-1], lines[: len(shown) - 1]
             assert mask_numbers(lines) == mask_numbers(shown), output

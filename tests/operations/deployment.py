@@ -100,11 +100,12 @@ def require_ctl(*arguments):
 class Deployment:
     """Five machines, of which `members` are in use, and a spare machine on which backups are checked."""
 
-    def __init__(self, seed, note):
+    def __init__(self, seed, note, label=None):
         choices = random.Random(f"{seed}/deployment")
         self.note = note
         self.model = Model(seed)
         self.write_interval_s = 0.04
+        self.label = label or f"operator-{seed}"  # It names the directories.
         self._create_machines(seed)
         self.directory = self.cluster.directory
         self.machines = list(self.cluster)
@@ -127,8 +128,8 @@ class Deployment:
         self.storage = plugins.choice(("lmdb", "lmdb", "rocksdb"))
         self.transport = plugins.choice(("tcp", "tcp", "grpc"))
         variant = {"storage": self.storage, "transport": self.transport}
-        self.cluster = OperatedCluster(5, f"operator-{seed}", **variant)
-        self.spare = OperatedCluster(1, f"operator-{seed}-spare", **variant).one
+        self.cluster = OperatedCluster(5, self.label, **variant)
+        self.spare = OperatedCluster(1, f"{self.label}-spare", **variant).one
 
     def _configure(self, choices):
         checkpoint_after = choices.choice((30, 30, 30, 0))

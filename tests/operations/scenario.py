@@ -47,8 +47,10 @@ def run_seed(seed, step_count=STEP_COUNT, only=None):
         journal.append(f"seed {seed} {time.monotonic() - started:5.1f} s  {text}")
         print(journal[-1], flush=True)
 
+    # Runs of one seed with different operations may be concurrent, and must not delete each other's logs.
+    label = f"operator-{seed}-{only[0]}" if only else None
     try:
-        with contextlib.closing(Deployment(seed, lambda text: note(f"    {text}"))) as deployment:
+        with contextlib.closing(Deployment(seed, lambda text: note(f"    {text}"), label)) as deployment:
             try:
                 run_steps(deployment, seed, only or [None] * step_count, note)
             finally:

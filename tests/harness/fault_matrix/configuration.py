@@ -50,8 +50,8 @@ def setting_for_a_removed_issuer(scene: Scene) -> Steps:
     scene.run_ctl("settings", "set", "auth-oidc.group_roles", '["dev=b"]')
     add_lines(node, *static_section(node.directory, key, issuer="https://other.invalid"))
     restart(node)
-    finding = yield Expected(node.name, "cannot apply the setting auth-oidc.group_roles")
-    scene.follow(finding, "settings reset auth-oidc.group_roles")
+    finding = yield Expected(node.name, "cannot apply the setting former.auth-oidc.group_roles")
+    scene.follow(finding, "settings reset former.auth-oidc.group_roles")
 
 
 @row("settings_differ")
