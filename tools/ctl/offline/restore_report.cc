@@ -120,7 +120,10 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
   }
   const std::string voters = Joined(said["voter"], ", ");
   std::string text = "Restored up to revision " + std::to_string(revision);
-  if (flags.bump != 0) text += ", and bumped it to " + std::to_string(revision + flags.bump);
+  if (flags.bump != 0) {
+    text += flags.is_bump_default ? ". The default bump raised it to " : ", and bumped it to ";
+    text += std::to_string(revision + flags.bump);
+  }
   // An age means another time on the next member.
   std::string same =
       flags.target.time_ms ? "with --time " + FormatPointInTime(*flags.target.time_ms) : "the same files";
@@ -136,8 +139,11 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
       "state = \"existing\" on every member, unless it is \"auto\": with \"new\", members that were not "
       "restored would serve an empty store. With etcd's flags, that is --initial-cluster-state.";
   if (flags.is_bump_default && IsRestoredByEachMember(flags) && !found.is_folder) {
-    text += "\nA file cannot show an earlier restore. If a cluster has already served from this file, restore every "
-            "voter again with --replace --bump-revision=" + std::to_string(10 * flags.bump) + ".";
+    text +=
+        "\nA file cannot show an earlier restore. If a cluster has already served from this file, restore "
+        "every "
+        "voter again with --replace --bump-revision=" +
+        std::to_string(10 * flags.bump) + ".";
   }
   if (!flags.log_directory.empty()) {
     text += "\nThe log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
@@ -164,8 +170,10 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
     return PrintJson(json);
   }
   std::string text = "Would restore up to revision " + std::to_string(state.revision());
-  if (flags.bump != 0) text += ", and bump it to " + std::to_string(state.revision() + flags.bump);
-  if (flags.is_bump_default) text += " or more";
+  if (flags.bump != 0) {
+    text += flags.is_bump_default ? ". The default bump would raise it to at least " : ", and bump it to ";
+    text += std::to_string(state.revision() + flags.bump);
+  }
   text += "." + DescribeRestoreSource(*found);
   if (maybe_copy != nullptr) {
     text += DescribePrefixCopy(*maybe_copy, state);
