@@ -164,9 +164,10 @@ void AddNestedCopies(const Config& config, const std::filesystem::path& director
                      Paths* places) {
   std::error_code ignored;
   for (const std::filesystem::path& entry : layout::ListEntries(directory)) {
-    const bool is_covered = std::ranges::count(*places, entry) != 0 && HoldsClearData(entry) &&
-                            !IsConfiguredPlace(config, entry);
-    if (is_covered || entry.filename() == kSwapDirectory || std::filesystem::is_symlink(entry, ignored)) continue;
+    const bool is_covered =
+        std::ranges::count(*places, entry) != 0 && HoldsClearData(entry) && !IsConfiguredPlace(config, entry);
+    if (is_covered || entry.filename() == kSwapDirectory || std::filesystem::is_symlink(entry, ignored))
+      continue;
     if (std::filesystem::is_directory(entry, ignored)) {
       const bool is_foreign = seeks_stores && !IsEncryptedDirectory(entry) && !IsUsedByPlugin(config, entry);
       if (is_foreign && layout::HoldsShippedStore(entry)) {

@@ -118,14 +118,15 @@ class ClosedPrefixTest : public ::testing::Test {
   }
   void Watch(RecordedWatch* recorded, std::string_view key, std::string_view end, int64_t start_revision = 0,
              uint64_t credit_bytes = 1 << 20) {
-    member_.service.watches.Open(++watch_count_, {.size = sizeof(kw_watch),
-                                                  .flags = accepts_closed_ ? uint32_t{KW_WATCH_ACCEPTS_CLOSED} : 0,
-                                                  .caller = caller_,
-                                                  .key = ToSlice(key),
-                                                  .end = ToSlice(end),
-                                                  .start_revision = start_revision,
-                                                  .credit_bytes = credit_bytes,
-                                                  .sink = &recorded->sink});
+    member_.service.watches.Open(++watch_count_,
+                                 {.size = sizeof(kw_watch),
+                                  .flags = accepts_closed_ ? uint32_t{KW_WATCH_ACCEPTS_CLOSED} : 0,
+                                  .caller = caller_,
+                                  .key = ToSlice(key),
+                                  .end = ToSlice(end),
+                                  .start_revision = start_revision,
+                                  .credit_bytes = credit_bytes,
+                                  .sink = &recorded->sink});
     while (member_.service.watches.Step()) member_.Run();
     member_.service.watches.Flush();
   }
@@ -169,12 +170,13 @@ TEST_F(ClosedPrefixTest, RefusesWritesThatOverlapAndReadsInside) {
 TEST_F(ClosedPrefixTest, RefusesWiderReadsUntilThePurge) {
   const kw_range wide = {.key = ToSlice("/p"), .end = ToSlice("/q")};
   const kw_op ops[] = {{.kind = KW_OP_RANGE, .range = &wide}, {.kind = KW_OP_PUT, .key = ToSlice("/a")}};
-  const kw_cmp comparison = {.key = wide.key, .end = wide.end, .target = KW_CMP_VERSION, .relation = KW_CMP_EQUAL};
+  const kw_cmp comparison = {
+      .key = wide.key, .end = wide.end, .target = KW_CMP_VERSION, .relation = KW_CMP_EQUAL};
   const auto read_in_every_way = [&] {
-    return std::vector<Outcome>{Read("/p", "/q"), Read("/p/2", auth::kToTheLast, /*is_serializable=*/true),
-                                Transact({.then_ops = ops, .then_count = 1}),
-                                Transact({.else_ops = ops, .else_count = 2}),
-                                Transact({.cmps = &comparison, .then_ops = ops + 1, .cmp_count = 1, .then_count = 1})};
+    return std::vector<Outcome>{
+        Read("/p", "/q"), Read("/p/2", auth::kToTheLast, /*is_serializable=*/true),
+        Transact({.then_ops = ops, .then_count = 1}), Transact({.else_ops = ops, .else_count = 2}),
+        Transact({.cmps = &comparison, .then_ops = ops + 1, .cmp_count = 1, .then_count = 1})};
   };
   const std::vector<Outcome> refused(5, kPrefixClosed), served(5, Outcome{});
   ASSERT_TRUE(SetRule("/p/", "closed").ok());

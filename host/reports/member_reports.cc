@@ -41,7 +41,8 @@ std::string DescribeClosedPrefixes(const KernelView& kernel, const Vitals& vital
 admission::Ranking::Report RankClients(const KernelView& kernel, admission::Ranking* ranking,
                                        std::string_view query) {
   if (query.size() <= 1) {
-    const int depth = std::clamp<int>(query.empty() ? 0 : query.front() - '0', 1, admission::Ranking::kDepthMax);
+    const int depth =
+        std::clamp<int>(query.empty() ? 0 : query.front() - '0', 1, admission::Ranking::kDepthMax);
     return ranking->BuildReport(static_cast<size_t>(depth), kernel.now_ns());
   }
   const std::string_view prefix = query.substr(1);
@@ -192,9 +193,10 @@ std::function<std::string()> MemberReports::BeginAnswer(bool is_for_admin, std::
     };
   }
   const bool has_top = is_for_admin && query.starts_with(kTopQuery);
-  const std::string top = has_top ? parts_.gate->FormatTopJson(RankClients(
-                                        *parts_.kernel, &parts_.gate->ranking(), query.substr(kTopQuery.size())))
-                                  : "";
+  const std::string top = has_top
+                              ? parts_.gate->FormatTopJson(RankClients(
+                                    *parts_.kernel, &parts_.gate->ranking(), query.substr(kTopQuery.size())))
+                              : "";
   const std::string closed = is_for_admin ? DescribeClosedPrefixes(*parts_.kernel, *parts_.vitals) : "";
   Arena arena;
   ReportWriter writer = parts_.presenter->BeginReport(

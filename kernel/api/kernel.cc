@@ -17,10 +17,12 @@ KernelView::KernelView(Service* service)
 
 bool KernelView::IsDamaged() const { return !service_->parts_.damage->what().empty(); }
 
-void KernelView::VisitWatchers(std::string_view prefix, absl::FunctionRef<void(const kw_caller&)> visit) const {
+void KernelView::VisitWatchers(std::string_view prefix,
+                               absl::FunctionRef<void(const kw_caller&)> visit) const {
   if (!has_raft()) return;  // The hub does not exist yet.
   service_->watches.hub().VisitWatches([&](const kw_caller& caller, kw_slice key, kw_slice end) {
-    const bool spans_start = ToView(key) < prefix && (ToView(end) == auth::kToTheLast || prefix < ToView(end));
+    const bool spans_start =
+        ToView(key) < prefix && (ToView(end) == auth::kToTheLast || prefix < ToView(end));
     if (spans_start || ToView(key).starts_with(prefix)) visit(caller);
   });
 }

@@ -93,7 +93,8 @@ std::string_view ClosedPrefixes::FindUnpurged(kw_slice key, kw_slice end, int64_
 }
 
 std::string_view ClosedPrefixes::FindVisibleTo(const kw_request& request, int64_t revision) const {
-  if (empty() || request.caller.kind == KW_CALLER_INTERNAL || (request.flags & KW_REQ_ACCEPTS_CLOSED) != 0) return {};
+  if (empty() || request.caller.kind == KW_CALLER_INTERNAL || (request.flags & KW_REQ_ACCEPTS_CLOSED) != 0)
+    return {};
   if (request.kind == KW_REQ_RANGE) {
     const kw_range& range = reinterpret_cast<const kw_range_request&>(request).range;
     return FindUnpurged(range.key, range.end, revision + 1);
@@ -165,7 +166,8 @@ std::string_view ClosedPrefixes::FindEnclosingLease(const mvcc::AttachedKeys& ke
 
 std::string ExplainClosedPrefix(std::string_view prefix) {
   return "keyway: prefix is closed: " + QuotePrefix(prefix) +
-         ". Use the cluster that its keys are moving to, or a range without them. See `keywayctl prefix list`";
+         ". Use the cluster that its keys are moving to, or a range without them. See `keywayctl prefix "
+         "list`";
 }
 
 std::string ExplainClosedLease(std::string_view prefix) {

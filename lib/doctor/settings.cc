@@ -165,7 +165,8 @@ void CheckSettings(const keywaypb::ListSettingsResponse& list, Diagnosis* diagno
   }
   for (const keywaypb::Setting& setting : list.settings()) {
     for (const keywaypb::MemberSetting& member : setting.members()) {
-      if (member.error().empty() || (!setting.is_set() && errors_of_settings.contains(member.error()))) continue;
+      if (member.error().empty() || (!setting.is_set() && errors_of_settings.contains(member.error())))
+        continue;
       diagnosis->Add(
           Cause::kSettingNotApplied, FindMemberName(list, member.member_id()),
           "cannot apply the setting " + setting.name() + ": " + member.error(),

@@ -45,10 +45,10 @@ absl::StatusOr<BackupOutline> ReadBackupOutline(const BackupFile& file) {
 absl::Status CheckSupersedes(const BackupOutline& fresh, const BackupOutline& old) {
   const std::optional<int64_t> shared_end = FindSharedEnd(fresh, old);
   if (!shared_end && (fresh.history.empty() || old.history.empty())) {
-    return absl::FailedPreconditionError(
-        absl::StrCat("it ends at revision ", old.revision,
-                     ", and has other members than the new backup, so it may be of another cluster. A cluster that "
-                     "was restored from etcd's backup gets this error until that file is gone"));
+    return absl::FailedPreconditionError(absl::StrCat(
+        "it ends at revision ", old.revision,
+        ", and has other members than the new backup, so it may be of another cluster. A cluster that "
+        "was restored from etcd's backup gets this error until that file is gone"));
   }
   if (!shared_end) {
     return absl::FailedPreconditionError(

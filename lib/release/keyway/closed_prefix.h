@@ -20,7 +20,8 @@ inline constexpr std::string_view kAcceptClosedHeader = "keyway-accept-closed";
 struct ClosedPrefix {
   bool is_purged = false;
   int64_t revision = 0;  // The store's revision when the prefix was closed.
-  int64_t purge_revision = 0;  // The revision that deleted its keys. It is 0 if it had none, and below cluster version 9.
+  int64_t purge_revision =
+      0;  // The revision that deleted its keys. It is 0 if it had none, and below cluster version 9.
 };
 
 // The slash keeps a prefix such as /registry/pods from also covering /registry/podtemplates.

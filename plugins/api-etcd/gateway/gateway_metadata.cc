@@ -16,9 +16,12 @@ namespace {
 
 // The HTTP fields that the RPC receives, and their names as metadata.
 constexpr std::pair<std::string_view, std::string_view> kForwardedFields[] = {
-    {"authorization", "authorization"},       {"grpc-metadata-authorization", "authorization"},
-    {"traceparent", "traceparent"},           {"grpc-metadata-token", "token"},
-    {"grpc-metadata-hasleader", "hasleader"}, {"grpc-metadata-client-api-version", "client-api-version"},
+    {"authorization", "authorization"},
+    {"grpc-metadata-authorization", "authorization"},
+    {"traceparent", "traceparent"},
+    {"grpc-metadata-token", "token"},
+    {"grpc-metadata-hasleader", "hasleader"},
+    {"grpc-metadata-client-api-version", "client-api-version"},
     {"grpc-metadata-keyway-accept-closed", kAcceptClosedHeader},
 };
 

@@ -227,8 +227,8 @@ Status AskTop(const keywaypb::TopRequest& from, Call* call) {
   keywayrecord::Query query;
   if (from.since_ms() == 0 && from.until_ms() == 0) {
     request->req.flags = KW_REQ_SERIALIZABLE;
-    request->metric_prefixes =
-        call->Keep(std::string(kTopQuery) + std::to_string(depth) + from.key_prefix().substr(0, kTopPrefixBytesMax));
+    request->metric_prefixes = call->Keep(std::string(kTopQuery) + std::to_string(depth) +
+                                          from.key_prefix().substr(0, kTopPrefixBytesMax));
   } else {
     if (depth != kTopDepthDefault) {
       return {KW_INVALID_ARGUMENT, "the record of the past has only prefixes of depth 2"};

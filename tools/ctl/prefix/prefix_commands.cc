@@ -289,10 +289,9 @@ class PrefixCommand {
                            : "This would close " + Joined(affected, " and ") + ". Nothing was changed.");
       return kOk;
     }
-    if (affected.empty() ||
-        ConfirmWarning("this refuses every read, write and watch that includes " + Joined(affected, " or ") +
-                           ", and ends the locks there.",
-                       flags.is_confirmed)) {
+    if (affected.empty() || ConfirmWarning("this refuses every read, write and watch that includes " +
+                                               Joined(affected, " or ") + ", and ends the locks there.",
+                                           flags.is_confirmed)) {
       return std::nullopt;
     }
     return Fail(kError, kCanceledText);
@@ -457,10 +456,13 @@ void AddPrefixCommands(Command* root, const Context* context) {
       ->Add("dry-run", &flags->is_dry_run, "Show the keys and the clients, and change nothing.")
       ->Explain(
           "Each prefix must end with \"/\". The command shows the prefix's clients, and asks on a terminal.\n"
-          "Until the purge, reads and watches of a wider range are refused too. A lease that has only closed\n"
-          "keys can no longer be renewed. The command succeeds only when every member, including learners and\n"
+          "Until the purge, reads and watches of a wider range are refused too. A lease that has only "
+          "closed\n"
+          "keys can no longer be renewed. The command succeeds only when every member, including learners "
+          "and\n"
           "read replicas, has applied the rule. After --command-timeout, it names the members that lag and\n"
-          "exits with 1. The rule is then in force, and the command can be repeated. It needs the role root.");
+          "exits with 1. The rule is then in force, and the command can be repeated. It needs the role "
+          "root.");
   group
       ->Add("list", "List the closed prefixes and the clients that still use them",
             [=](const Arguments& arguments) {

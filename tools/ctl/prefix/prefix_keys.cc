@@ -42,7 +42,10 @@ Fault ExplainChecksumFailure(int code, const Client& client, const std::string& 
 class ChangeCounter {
  public:
   ChangeCounter(Client* client, const std::string& prefix, const std::string& range_end, int64_t* count)
-      : client_(client), prefix_(prefix), pages_(client, prefix, 0, /*keys_only=*/true, kChecksumPageKeysMax), count_(count) {
+      : client_(client),
+        prefix_(prefix),
+        pages_(client, prefix, 0, /*keys_only=*/true, kChecksumPageKeysMax),
+        count_(count) {
     pages_.SetRangeEnd(range_end);
   }
 

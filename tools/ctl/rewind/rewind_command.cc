@@ -239,8 +239,8 @@ class Rewinder {
     }
     is_from_backups_ = true;
     if (!flags_.allows_clear_text && !flags_.is_dry_run) {
-      status = CheckCopyStaysEncrypted(keys->is_encrypted(), "the source of " + flags_.from, client_.context(),
-                                       client_.endpoint());
+      status = CheckCopyStaysEncrypted(keys->is_encrypted(), "the source of " + flags_.from,
+                                       client_.context(), client_.endpoint());
       if (!status.ok()) return {kError, MessageOf(status)};
     }
     RewindScope scope = flags_.scope;
