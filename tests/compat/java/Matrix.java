@@ -7,6 +7,7 @@ import io.etcd.jetcd.options.PutOption;
 import io.etcd.jetcd.support.Observers;
 import java.io.File;
 import java.util.Arrays;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
@@ -37,7 +38,10 @@ public final class Matrix {
   // jetcd also reports the stream errors from which it recovers. They do not count as failures.
   private static long holdLease(Client client, long ttl) throws Exception {
     long lease = client.getLeaseClient().grant(ttl).get().getID();
-    client.getLeaseClient().keepAlive(lease, Observers.observer(response -> {}));
+    // jetcd abandons a lease whose first renewal takes 5 s, on any server. A fault must therefore begin after it.
+    var renewed = new CountDownLatch(1);
+    client.getLeaseClient().keepAlive(lease, Observers.observer(_ -> renewed.countDown()));
+    renewed.await();
     return lease;
   }
 
