@@ -83,7 +83,7 @@ def add_etcd_commands(root, name):
 
 
 def listen_everywhere(text):
-    """The configuration with api-etcd's ports open: nobody outside of a container reaches its loopback.
+    """The configuration with api-etcd's ports open, since a container's loopback is unreachable from outside.
 
     Other plugins keep their addresses, because they may have neither TLS nor logins.
     """

@@ -235,7 +235,7 @@ has_recorded_write() {
     tail -c 28 "$1/revision-times" | od -An -N8 -tu8 | awk '{ exit $1 <= 1 }'
 }
 
-# Succeeds only if keywayd reads all data of the stopped node in the directory $1, and finds that nobody has written to it.
+# Succeeds only if keywayd reads all data of the stopped node in the directory $1, and finds no writes in it.
 is_untouched() {
   for file in "$1"/storage/removed-* "$1"/log/removed-*; do [ ! -e "$file" ] || return 1; done
   # Without a confirmation on its input, a recovery only prints what the node holds.
