@@ -9,8 +9,9 @@ namespace keyway {
 namespace {
 
 // A service manager that starts the members one after the other must not wait for the first one until it serves: it
-// never would. So one that waits for the others counts as started after this.
+// never would. So a member counts as started, with the status "not ready", after it has been unable to go on for this long.
 constexpr uint64_t kAloneMaxNs = 10'000'000'000;
+constexpr uint64_t kExtendEveryNs = 10'000'000'000;
 constexpr uint64_t kLookEveryNs = 2'000'000'000;       // For members that are silent.
 constexpr uint64_t kForcedWaitBaseNs = 6'000'000'000;  // Four election timeouts are added.
 
@@ -33,7 +34,10 @@ Readiness::Readiness(const Config& config, const Role<kw_transport>& transport, 
       needs_leader_(config.force_new_cluster && !is_first_start) {}
 
 void Readiness::Poll(core::MemberHandle* node) {
-  if (notify_at_ns_ == 0) notify_at_ns_ = clock_->MonoNs() + kAloneMaxNs;
+  if (notify_at_ns_ == 0) {
+    notify_at_ns_ = clock_->MonoNs() + kAloneMaxNs;
+    extend_at_ns_ = clock_->MonoNs() + kExtendEveryNs;
+  }
   const kw_node_state& state = *node->state();
   if (!is_ready_ && __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0) {
     is_ready_ = has_notified_ = true;
@@ -47,10 +51,24 @@ void Readiness::Poll(core::MemberHandle* node) {
   }
   if (silent_.Look(node, clock_->MonoNs())) ReportSilentMembers(silent_.names());
   const bool may_fail = CheckForcedStart(*node);
-  if (!has_notified_ && !may_fail && clock_->MonoNs() > notify_at_ns_) {
-    has_notified_ = true;
-    TellServiceManager("READY=1\n" + WaitingStatus(silent_.names()));
-  }
+  if (has_notified_) return;
+  // A damaged or fenced member waits for an operator, and one without a leader for the other members.
+  const bool needs_operator = __atomic_load_n(&state.corrupt, __ATOMIC_RELAXED) != 0 ||
+                              __atomic_load_n(&state.impairment, __ATOMIC_RELAXED) == KW_IMPAIRED_FENCED;
+  if (!needs_operator && __atomic_load_n(&state.leader_id, __ATOMIC_RELAXED) != 0)
+    return ExtendStart(clock_->MonoNs());
+  if (may_fail || clock_->MonoNs() <= notify_at_ns_) return;
+  has_notified_ = true;
+  TellServiceManager("READY=1\n" + (needs_operator
+                                        ? "STATUS=not ready: damaged or fenced; run `keywayctl doctor`"
+                                        : WaitingStatus(silent_.names())));
+}
+
+void Readiness::ExtendStart(uint64_t now_ns) {
+  notify_at_ns_ = now_ns + kAloneMaxNs;
+  if (now_ns < extend_at_ns_) return;
+  extend_at_ns_ = now_ns + kExtendEveryNs;
+  TellServiceManager("EXTEND_TIMEOUT_USEC=60000000\nSTATUS=not ready: catching up with the leader");
 }
 
 // A member on which the option has just acted has no other members, so none is silent. A new member waits, as in etcd.

@@ -36,6 +36,8 @@ class Readiness {
 
  private:
   void ReportSilentMembers(const SilentMembers::Names& names);
+  // Keeps the service manager waiting, beyond its own timeout.
+  void ExtendStart(uint64_t now_ns);
   // Returns whether the start may still fail for lack of a quorum.
   bool CheckForcedStart(const core::MemberHandle& node);
 
@@ -43,7 +45,8 @@ class Readiness {
   Clock* const clock_;
   Logger* const logger_;
   SilentMembers silent_;
-  uint64_t notify_at_ns_ = 0;  // The first Poll() sets it.
+  uint64_t notify_at_ns_ = 0;  // The first Poll() sets it, and a start that can complete puts it off.
+  uint64_t extend_at_ns_ = 0;
   bool is_ready_ = false;
   bool has_notified_ = false;
   const uint64_t forced_wait_ns_;

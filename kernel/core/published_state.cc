@@ -3,6 +3,8 @@
 
 #include <algorithm>
 #include <atomic>
+#include <string>
+#include <vector>
 
 #include "kernel/base/executor.h"
 #include "kernel/replica/recovery.h"
@@ -14,6 +16,13 @@ namespace {
 template <typename T>
 void Store(T* field, T value) {
   std::atomic_ref<T>(*field).store(value, std::memory_order_relaxed);
+}
+
+// Returns whether the member list shows the name and the client URLs that `config` has.
+bool IsListedAsConfigured(const Member& listed, const CoreConfig& config) {
+  std::vector<std::string> urls = config.advertise_client_urls;
+  if (!NormalizeUrls(&urls).ok()) urls.clear();
+  return listed.name == config.name && listed.client_urls == urls;
 }
 
 }  // namespace
@@ -70,7 +79,8 @@ void PublishedState::Update() {
 bool PublishedState::IsLearner() const {
   const raft::Raft& raft = *parts_.raft;
   if (raft.IsVoter() || parts_.self->failed() || parts_.state->members.IsRemoved(raft.id())) return false;
-  const bool is_replaying = raft.applied_index() < committed_ && !parts_.state->is_partial && state_.corrupt == 0;
+  const bool is_replaying =
+      raft.applied_index() < committed_ && !parts_.state->is_partial && state_.corrupt == 0;
   return !is_replaying && parts_.roster->IsSelfLearner();
 }
 
@@ -114,24 +124,32 @@ void PublishedState::StartServing() {
               "promote it. Run `keywayctl cluster finalize`"}});
 }
 
-// As in etcd, a new member is ready only after its publication, because until then the leader does not count it as started.
 // A node that joined automatically is a learner only briefly. While it is not serving, its clients try another member
-// instead of failing. The wait is limited, because the leader may commit or promote late or never.
+// instead of failing. The wait is limited, because the leader may promote late or never. The node then serves as a learner.
 bool PublishedState::IsStillJoining() const {
   constexpr uint64_t kElectionsMax = 5;
   const CoreConfig& config = parts_.self->config;
   if (!is_new_ || parts_.self->ticks >= confirmed_tick_ + kElectionsMax * config.election_ticks) return false;
-  return !IsPublished() || (config.policy.start.is_auto && !config.policy.is_read_replica &&
-                            state_.is_read_replica == 0 && !parts_.raft->IsVoter());
+  return config.policy.start.is_auto && !config.policy.is_read_replica && state_.is_read_replica == 0 &&
+         !parts_.raft->IsVoter();
 }
 
+// Every signal of readiness follows `serving`, so this is the only place that says when a start is complete.
 void PublishedState::UpdateServing() {
   const raft::Raft& raft = *parts_.raft;
   if (confirmed_ != 0) {
     if (parts_.self->awaits_auth) return RefuseStartWithoutAuth(parts_.self);
+    // As in etcd, the wait for the publication has no limit. Until then, the leader does not count a new member as started.
+    const Member* const own = parts_.state->members.Find(raft.id());
+    if (!IsPublished() || !IsListedAsConfigured(*own, parts_.self->config)) {
+      confirmed_tick_ = parts_.self->ticks;  // The wait for a promotion starts with the publication.
+      return;
+    }
     // The leader promotes a learner by what it has acknowledged, and a ready one is expected to qualify.
     const bool is_acknowledged = raft.IsVoter() || raft.durable_index() >= confirmed_;
-    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsStillJoining()) StartServing();
+    const bool has_fault = parts_.availability->reason() != KW_IMPAIRED_STARTING;
+    if (is_acknowledged && !has_fault && !parts_.upgrade->IsFinalizingNewCluster() && !IsStillJoining())
+      StartServing();
     return;
   }
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)

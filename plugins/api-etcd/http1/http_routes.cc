@@ -9,12 +9,12 @@
 #include <sstream>
 #include <utility>
 
-#include "sockets/connection.h"
 #include "etcd_version.h"
 #include "gateway/gateway.h"
 #include "gateway/gateway_metadata.h"
 #include "http1/host_names.h"
 #include "keyway/gzip.hpp"
+#include "sockets/connection.h"
 #include "text/quote_json.h"
 
 namespace keyway::api_etcd {
@@ -24,6 +24,7 @@ constexpr uint64_t kProbeTimeoutNs = 5'000'000'000;
 constexpr size_t kHeldResponseBytesMax = 4096;
 constexpr std::string_view kConsolePath = "/ui/";
 constexpr std::string_view kProbeKey = "health";
+constexpr char kStillStarting[] = "etcdserver: member is impaired: it is still starting";
 constexpr const char* kNonLearner = "non_learner";
 constexpr const char* kDataCorruption = "data_corruption";
 constexpr const char* kSerializableRead = "serializable_read";
@@ -173,7 +174,8 @@ bool HttpQuery::CheckHost(const HttpRequest& request) {
   const Options& options = io_->server().options;
   const bool is_allowed = options.host_names_enforced && connection_->role() != PortRole::kProbes
                               ? IsListedName(request.host, options.host_names)
-                              : !MayBeFromBrowser(request) || IsOwnName(request.host, options.own_host_names) ||
+                              : !MayBeFromBrowser(request) ||
+                                    IsOwnName(request.host, options.own_host_names) ||
                                     !IsOnLoopback(connection_->fd());
   if (is_allowed) return true;
   HttpResponse response;
@@ -347,7 +349,8 @@ bool HttpQuery::StartLifecycleProbe(std::string_view path) {
   // API requests wait, as over gRPC. A client may take a status of 503 as final.
   const bool is_of_api = path.starts_with("/v3/") || path.starts_with("/v3beta/") || path == "/version";
   if (server.is_loading() && !is_of_api) {
-    const bool is_liveness = path == "/keyway/alive" || path == "/livez" || path == "/livez/serializable_read";
+    const bool is_liveness =
+        path == "/keyway/alive" || path == "/livez" || path == "/livez/serializable_read";
     Respond(ProbeResponse(is_liveness ? "" : "the node is loading its store"));
   } else if (path == "/keyway/alive") {
     StartStatus(Kind::kAlive);
@@ -447,6 +450,7 @@ void HttpQuery::StartHealth(std::string_view query) {
   if (io_->server().is_corrupt() && asks("CORRUPT")) return FinishHealth("ALARM CORRUPT");
   if (io_->server().has_no_space() && asks("NOSPACE")) return FinishHealth("ALARM NOSPACE");
   if (!is_serializable && io_->server().leader_id() == 0) return FinishHealth("RAFT NO LEADER");
+  root_ = is_serializable ? "livez" : "readyz";
   ReadKey(is_serializable);
 }
 
@@ -456,7 +460,11 @@ void HttpQuery::ReadKey(bool is_serializable) {
   // A member that joins or installs a snapshot has no keys to read. A failed liveness probe would restart the transfer,
   // so a response of the core thread is enough.
   const bool is_liveness = is_serializable && root_ != "readyz";
-  if (is_liveness && (is_catching_up || (!server.is_serving() && !server.is_corrupt()))) return StartStatus(kind_);
+  if (is_liveness && (is_catching_up || server.is_starting())) return StartStatus(kind_);
+  // Nor has a new member without a quorum. Its local checks pass on the port for probes, as on etcd's metrics port.
+  const bool is_for_orchestrator = connection_->role() == PortRole::kProbes;
+  if (is_serializable && is_for_orchestrator && server.AwaitsOtherMembers(io_->now_ns()))
+    return StartStatus(kind_);
   Call* const call = io_->NewCall(&connection_->account(), this, Rpc::kRange);
   kw_range_request* const request = call->Init(&call->range, KW_REQ_RANGE, io_->now_ns() + kProbeTimeoutNs);
   request->req.flags = is_serializable ? KW_REQ_SERIALIZABLE : 0;
@@ -471,6 +479,13 @@ void HttpQuery::ReadKey(bool is_serializable) {
   connection_->account().Submit(call);
 }
 
+// A read can complete before the start has. Without a quorum, the checks that need none pass as in etcd, because an
+// orchestrator that starts the members one after the other may wait for them.
+bool HttpQuery::IsHeldBackByStart() const {
+  const Server& server = io_->server();
+  return root_ == "readyz" && server.is_starting() && !server.AwaitsOtherMembers(io_->now_ns());
+}
+
 void HttpQuery::OnCallDone(Call* call) {
   maybe_call_ = nullptr;
   // Any response of the core thread counts, even a refusal. The probe's own timeout detects a core that hangs.
@@ -480,7 +495,14 @@ void HttpQuery::OnCallDone(Call* call) {
   Status status = call->status();
   // A probe has no user: that the question came far enough to be refused is healthy.
   if (status.code == KW_PERMISSION_DENIED || status.code == KW_UNAUTHENTICATED) status = {};
+  // A member whose log has stalled completes reads for a while, although it sends its clients elsewhere.
+  const bool is_impaired = io_->server().is_serving() && io_->server().impairment() != KW_IMPAIRED_NONE;
+  const bool is_linearizable =
+      call->request.kind == KW_REQ_RANGE && (call->request.flags & KW_REQ_SERIALIZABLE) == 0;
+  if (status.code == KW_OK && is_linearizable && is_impaired)
+    status = {KW_UNAVAILABLE, "etcdserver: member is impaired: see member_impaired in its log"};
   if (kind_ == Kind::kHealth) {
+    if (status.code == KW_OK && IsHeldBackByStart()) status = {KW_UNAVAILABLE, kStillStarting};
     FinishHealth(status.code == KW_OK ? "" : "RANGE ERROR:" + status.text);
     return;
   }
@@ -545,6 +567,8 @@ void HttpQuery::NextCheck() {
 }
 
 void HttpQuery::FinishChecks() {
+  const bool have_passed = std::ranges::all_of(checks_, [](const Check& one) { return one.failure.empty(); });
+  if (have_passed && !checks_.empty() && IsHeldBackByStart()) checks_.back().failure = kStillStarting;
   HttpResponse response;
   bool has_failed = false;
   std::string lines;

@@ -71,6 +71,7 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   void Plugins();
   void NextCheck();
   void ReadKey(bool is_serializable);
+  bool IsHeldBackByStart() const;
   void FinishHealth(std::string_view reason);
   void FinishChecks();
   void FinishVersion(const kw_reply* maybe_reply);
@@ -85,7 +86,7 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   std::optional<HttpResponse> held_;  // A handler's response, until the request's body has ended.
   size_t skipped_body_bytes_ = 0;
   Kind kind_ = Kind::kHealth;
-  std::string root_;
+  std::string root_;  // "readyz" or "livez". /health counts as one of the two.
   bool is_verbose_ = false;
   std::vector<Check> checks_;
   size_t check_index_ = 0;

@@ -6,8 +6,9 @@
 #include <unistd.h>
 
 #include "api_fixture.h"
-#include "http2/gzip.h"
 #include "http1/http1.h"
+#include "http2/gzip.h"
+#include "keyway/plugin.hpp"
 
 namespace keyway::api_etcd::testing {
 namespace {
@@ -55,6 +56,26 @@ TEST(Http, HealthFailsWithoutALeaderAndReadyzOnALearner) {
   response = Get(api.port(), "/readyz");
   EXPECT_TRUE(response.starts_with("HTTP/1.1 503"));
   EXPECT_NE(response.find("[-]non_learner failed: not supported for learner\n"), std::string::npos);
+}
+
+TEST(Http, NoReadinessCheckPassesWhileTheMemberStarts) {
+  Api api;
+  const auto passes = [&](const char* path) { return Get(api.port(), path).starts_with("HTTP/1.1 200"); };
+  api.kernel().SetImpairment(KW_IMPAIRED_STARTING);
+  for (const char* path :
+       {"/readyz", "/readyz/linearizable_read", "/readyz/serializable_read", "/readyz/non_learner",
+        "/readyz?exclude=linearizable_read", "/health", "/health?exclude=NOSPACE"}) {
+    EXPECT_FALSE(passes(path)) << path;
+  }
+  EXPECT_TRUE(passes("/livez"));
+  EXPECT_TRUE(passes("/health?serializable=true"));
+
+  // The other members may be started only after this check has passed.
+  api.kernel().SetLeader(0, Clock(api.kernel().host()).MonoNs());
+  api.kernel().Advance(60'000'000'000);
+  EXPECT_TRUE(passes("/readyz?exclude=linearizable_read"));
+  EXPECT_FALSE(passes("/readyz"));
+  EXPECT_FALSE(passes("/health"));
 }
 
 TEST(Http, HealthAndReadyzTellOfTheAlarmCorrupt) {
