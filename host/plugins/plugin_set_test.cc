@@ -9,6 +9,7 @@
 #include <stdexcept>
 
 extern "C" const kw_entry* kw_plugin_entry_check_host(void);
+#include "host/plugins/traced_plugin.h"
 #include "supervision/watchdog.h"
 
 namespace keyway {
@@ -261,6 +262,45 @@ TEST_F(PluginSetTest, AbsentOptionalFunctionAnswersUnimplemented) {
   EXPECT_EQ(set.store().table.reclaim(nullptr, nullptr), KW_UNIMPLEMENTED);
 }
 
+TEST(TracedPluginTest, ALostCompletionIsWatchedAmongThousandsOfOthers) {
+  static std::vector<kw_completion*> taken;
+  static const kw_admission kTable = {.size = sizeof(kw_admission),
+                                      .authorize = [](kw_plugin*, const kw_policy_query*, kw_policy_decision*,
+                                                      kw_completion* completion, kw_error*) {
+                                        taken.push_back(completion);
+                                        return KW_PENDING + 0;
+                                      }};
+  static kw_plugin instance = {.size = sizeof(kw_plugin),
+                               .start = [](kw_plugin*, kw_error*) { return KW_OK + 0; },
+                               .stop = [](kw_plugin*) {},
+                               .destroy = [](kw_plugin*) {},
+                               .get = [](kw_plugin*, const char*) -> const void* { return &kTable; }};
+  kw_plugin* plugin = &instance;
+  ASSERT_EQ(CreateTracedPlugin({.id = "forgetful", .version = "1.0.0"}, &plugin, [] { return KW_OK; }),
+            KW_OK);
+  const auto* const table = static_cast<const kw_admission*>(plugin->get(plugin, KW_ADMISSION));
+  size_t done_count = 0;
+  const auto count = [](kw_completion* self, int32_t, const kw_error*) {
+    ++*static_cast<size_t*>(self->ctx);
+  };
+  std::vector<kw_completion> completions(5000, {.done = count, .ctx = &done_count});
+  for (kw_completion& completion : completions)
+    table->authorize(plugin, nullptr, nullptr, &completion, nullptr);
+
+  taken.pop_back();
+  for (kw_completion* completion : std::exchange(taken, {})) completion->done(completion, KW_OK, nullptr);
+
+  std::vector<supervision::OpenCall> calls;
+  GetTracedCompletions().ListPending(&calls);
+  plugin->destroy(plugin);
+  EXPECT_EQ(done_count, 4999U);
+  ASSERT_EQ(calls.size(), 1U);
+  EXPECT_STREQ(calls[0].plugin->id, "forgetful");
+  EXPECT_STREQ(calls[0].function->name, "admission.authorize");
+  EXPECT_TRUE(calls[0].function->is_timed_by_host);
+  EXPECT_FALSE(calls[0].may_queue);
+}
+
 TEST_F(PluginSetTest, CheckLevelOffOnlyRecordsTheCall) {
   PluginSet& set = Load(std::string(kAll) + "[check]\nlevel = \"off\"\n");
   ASSERT_TRUE(set.Create().ok());
@@ -439,7 +479,8 @@ TEST_F(PluginSetTest, ChainingAuthenticatorBehindTheLastOneMustMove) {
   maps_certificates = true;
   Load(WithAuth(std::string(kAuth) + kTokens));
   maps_certificates = false;
-  EXPECT_TRUE(errors_.ends_with("r-auth passes none on; move this section before that of r-auth\n")) << errors_;
+  EXPECT_TRUE(errors_.ends_with("r-auth passes none on; move this section before that of r-auth\n"))
+      << errors_;
 }
 
 TEST_F(PluginSetTest, AuthenticatorThatNobodyCanAskIsRefused) {

@@ -6,8 +6,10 @@
 #include <atomic>
 #include <cstring>
 #include <deque>
+#include <memory>
 #include <mutex>
 #include <ranges>
+#include <span>
 #include <string>
 #include <tuple>
 #include <type_traits>
@@ -39,7 +41,69 @@ struct CompletionSlot : kw_completion {
 
   kw_completion* original = nullptr;
   std::atomic<const Function*> function{nullptr};
+  std::atomic<bool> may_queue{false};
   std::atomic<uint64_t> state{kFree};  // The number of earlier uses times kPhaseCount, plus the phase.
+};
+
+// The slots of one instance. They grow in blocks of doubling size, so that a lost completion is watched among any number
+// of others that the host allows. Any thread may use it, without a lock.
+class CompletionSlots {
+ public:
+  CompletionSlots() = default;
+  ~CompletionSlots() {
+    for (const auto& block : blocks_) delete[] block.load();
+  }
+  CompletionSlots(const CompletionSlots&) = delete;
+  CompletionSlots& operator=(const CompletionSlots&) = delete;
+
+  // Returns a slot in the phase kCalling and its former state, or NULL if all blocks are crowded.
+  CompletionSlot* Take(uint64_t* state) {
+    for (size_t level = 0; level < blocks_.size(); ++level) {
+      const std::span<CompletionSlot> block = AllocateBlock(level);
+      const size_t first = level == 0 ? 0 : cursors_[level].fetch_add(kProbes, std::memory_order_relaxed);
+      for (CompletionSlot& slot : block.subspan(first % block.size(), kProbes)) {
+        *state = slot.state.load(std::memory_order_relaxed);
+        if (*state % CompletionSlot::kPhaseCount == CompletionSlot::kFree &&
+            slot.state.compare_exchange_strong(*state, *state + CompletionSlot::kCalling)) {
+          return &slot;
+        }
+      }
+    }
+    return nullptr;
+  }
+
+  void ListPending(const PluginLabel* label, std::vector<supervision::OpenCall>* calls) const {
+    for (size_t level = 0; level < blocks_.size(); ++level) {
+      const CompletionSlot* const block = blocks_[level].load();
+      if (block == nullptr) return;
+      for (const CompletionSlot& slot : std::span(block, kProbes << level)) {
+        const uint64_t state = slot.state.load();
+        if (state % CompletionSlot::kPhaseCount != CompletionSlot::kPending) continue;
+        calls->push_back({.key = &slot,
+                          .sequence = state,
+                          .plugin = label,
+                          .function = slot.function.load(),
+                          .may_queue = slot.may_queue.load()});
+      }
+    }
+  }
+
+ private:
+  static constexpr size_t kProbes = 32;  // The size of the first block, and the slots that are tried in each.
+  static constexpr size_t kLevels = 13;
+
+  // Returns the block of this level, which the first caller allocates.
+  std::span<CompletionSlot> AllocateBlock(size_t level) {
+    CompletionSlot* block = blocks_[level].load(std::memory_order_acquire);
+    if (block == nullptr) [[unlikely]] {
+      auto fresh = std::make_unique<CompletionSlot[]>(kProbes << level);
+      if (blocks_[level].compare_exchange_strong(block, fresh.get())) block = fresh.release();
+    }
+    return {block, kProbes << level};
+  }
+
+  std::array<std::atomic<CompletionSlot*>, kLevels> blocks_{};
+  std::array<std::atomic<size_t>, kLevels> cursors_{};
 };
 
 template <typename Table>
@@ -57,8 +121,7 @@ struct Facade : kw_plugin {
              TablePair<kw_authenticator>, TablePair<kw_observer>, TablePair<kw_request_observer>,
              TablePair<kw_http_handler>, TablePair<kw_admission>, TablePair<kw_recorder>, TablePair<kw_live>>
       tables;
-  // Further completions are not watched. Hung ones keep their slots, so a plugin that hangs is found anyway.
-  std::array<CompletionSlot, 32> slots{};
+  CompletionSlots slots;
 };
 
 Facade& GetFacade(kw_plugin* plugin) { return *static_cast<Facade*>(plugin); }
@@ -71,13 +134,8 @@ struct Registry : supervision::CompletionSource {
 
   void ListPending(std::vector<supervision::OpenCall>* calls) const override {
     const std::lock_guard lock(mutex);
-    for (const Facade* facade : std::views::reverse(facades)) {  // Inner plugins precede their wrappers.
-      for (const CompletionSlot& slot : facade->slots) {
-        const uint64_t state = slot.state.load();
-        if (state % CompletionSlot::kPhaseCount != CompletionSlot::kPending) continue;
-        calls->push_back({&slot, state, facade->label, slot.function.load()});
-      }
-    }
+    // Inner plugins precede their wrappers.
+    for (const Facade* facade : std::views::reverse(facades)) facade->slots.ListPending(facade->label, calls);
   }
 
   mutable std::mutex mutex;  // Guards what follows.
@@ -92,26 +150,23 @@ Registry& GetRegistry() {
 
 // Runs `call` with a stand-in for `completion`.
 template <typename Call>
-int32_t WatchCompletion(Facade* facade, const Function& function, kw_completion* completion, Call call) {
-  for (CompletionSlot& slot : facade->slots) {
-    uint64_t state = slot.state.load(std::memory_order_relaxed);
-    if (state % CompletionSlot::kPhaseCount != CompletionSlot::kFree || completion == nullptr ||
-        !slot.state.compare_exchange_strong(state, state + CompletionSlot::kCalling)) {
-      continue;
-    }
-    slot.done = &CompletionSlot::Complete;
-    slot.ctx = completion->ctx;
-    slot.callee[0] = slot.callee[1] = 0;
-    slot.original = completion;
-    slot.function.store(&function, std::memory_order_relaxed);
-    const int32_t code = call(&slot);
-    // The exchange fails if the completion has fired already.
-    uint64_t calling = state + CompletionSlot::kCalling;
-    slot.state.compare_exchange_strong(
-        calling, state + (code == KW_PENDING ? CompletionSlot::kPending : CompletionSlot::kPhaseCount));
-    return code;
-  }
-  return call(completion);
+int32_t WatchCompletion(Facade* facade, const Function& function, bool may_queue, kw_completion* completion,
+                        Call call) {
+  uint64_t state = 0;
+  CompletionSlot* const slot = completion == nullptr ? nullptr : facade->slots.Take(&state);
+  if (slot == nullptr) return call(completion);
+  slot->done = &CompletionSlot::Complete;
+  slot->ctx = completion->ctx;
+  slot->callee[0] = slot->callee[1] = 0;
+  slot->original = completion;
+  slot->function.store(&function, std::memory_order_relaxed);
+  slot->may_queue.store(may_queue, std::memory_order_relaxed);
+  const int32_t code = call(slot);
+  // The exchange fails if the completion has fired already.
+  uint64_t calling = state + CompletionSlot::kCalling;
+  slot->state.compare_exchange_strong(
+      calling, state + (code == KW_PENDING ? CompletionSlot::kPending : CompletionSlot::kPhaseCount));
+  return code;
 }
 
 template <typename Argument>
@@ -132,13 +187,20 @@ struct Forwarder<Result (*Table::*)(kw_plugin*, Arguments...)> {
     Facade& facade = GetFacade(plugin);
     const auto function = std::get<TablePair<Table>>(facade.tables).inner.*kMember;
     const CallScope scope(*facade.label, kFunction);
-    // The host has its own deadlines for the completions of requests.
-    constexpr bool kIsPerRequest =
-        std::is_same_v<Table, kw_admission> || (std::is_same_v<Arguments, const kw_evidence*> || ...);
-    if constexpr ((std::is_same_v<Arguments, kw_completion*> || ...) &&
-                  (!kIsPerRequest || kFunction.is_timed_by_host)) {
+    if constexpr ((std::is_same_v<Arguments, kw_completion*> || ...)) {
+      // The host has its own deadlines for the completions of requests, so these are reported but never stop the node.
+      constexpr bool kIsPerRequest =
+          std::is_same_v<Table, kw_admission> || (std::is_same_v<Arguments, const kw_evidence*> || ...);
+      static constexpr Function kCompletion = {.name = kFunction.name,
+                                               .thread = kFunction.thread,
+                                               .is_long = kFunction.is_long,
+                                               .is_timed_by_host = kIsPerRequest,
+                                               .is_storage = kFunction.is_storage};
+      // Passwords wait for a hashing thread, both to be checked and to be sealed.
+      constexpr bool kMayQueue =
+          kFunction.is_timed_by_host || (std::is_same_v<Table, kw_authenticator> && !kIsPerRequest);
       kw_completion* const completion = std::get<kw_completion*>(std::tuple(arguments...));
-      return WatchCompletion(&facade, kFunction, completion, [&](kw_completion* stand_in) {
+      return WatchCompletion(&facade, kCompletion, kMayQueue, completion, [&](kw_completion* stand_in) {
         return function(facade.inner, ReplaceCompletion(arguments, stand_in)...);
       });
     } else {

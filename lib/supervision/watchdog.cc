@@ -30,6 +30,8 @@ std::vector<OpenCall> ListOpenCalls() {
 
 std::vector<SlowCall> CallTimer::AddSample(const std::vector<OpenCall>& calls, uint64_t elapsed_ns) {
   previous_disk_waits_ = std::exchange(disk_waits_, std::nullopt).value_or(DiskWaits());
+  now_ns_ += elapsed_ns;
+  const std::set<const PluginLabel*> moving_queues = FindMovingQueues(calls);
   std::unordered_map<const void*, Timing> timings;
   std::vector<SlowCall> slow_calls;
   pid_t held_thread = 0;
@@ -37,16 +39,48 @@ std::vector<SlowCall> CallTimer::AddSample(const std::vector<OpenCall>& calls, u
     const auto earlier = timings_.find(call.key);
     Timing& timing = timings[call.key];
     if (earlier == timings_.end() || earlier->second.sequence != call.sequence) {
-      timing = {.sequence = call.sequence, .nested_sequence = call.nested_sequence};
+      timing = {.sequence = call.sequence,
+                .nested_sequence = call.nested_sequence,
+                .maybe_queue = call.may_queue ? call.plugin : nullptr};
       continue;
     }
     timing = earlier->second;
+    timing.age_ns += elapsed_ns;
+    if (moving_queues.contains(timing.maybe_queue)) {
+      timing.lasted_ns = timing.unexcused_ns = 0;
+      continue;
+    }
     if (call.thread != 0 && call.thread == held_thread) continue;  // The inner call is at fault.
     held_thread = call.thread;
     slow_calls.push_back(ApplyDeadlines(call, elapsed_ns, &timing));
   }
   timings_ = std::move(timings);
   return slow_calls;
+}
+
+// Calls that finish quickly show that there is no queue, so they do not excuse one that stays behind.
+std::set<const PluginLabel*> CallTimer::FindMovingQueues(const std::vector<OpenCall>& calls) const {
+  std::unordered_map<const void*, uint64_t> open;
+  for (const OpenCall& call : calls) {
+    if (call.may_queue) open.emplace(call.key, call.sequence);
+  }
+  std::set<const PluginLabel*> plugins;
+  for (const auto& [key, timing] : timings_) {
+    if (timing.maybe_queue == nullptr || timing.age_ns < deadlines_.warn_ns / 5) continue;
+    const auto found = open.find(key);
+    if (found == open.end() || found->second != timing.sequence) plugins.insert(timing.maybe_queue);
+  }
+  return plugins;
+}
+
+// A plugin can lose the completion of every request, so each function has at most one warning per deadline.
+void CallTimer::Warn(const SlowCall& call) {
+  if (call.is_completion) {
+    uint64_t& quiet_until_ns = quiet_until_ns_[{call.plugin, call.function}];
+    if (now_ns_ < quiet_until_ns) return;
+    quiet_until_ns = now_ns_ + deadlines_.warn_ns;
+  }
+  listener_.warn(call);
 }
 
 SlowCall CallTimer::ApplyDeadlines(const OpenCall& call, uint64_t elapsed_ns, Timing* timing) {
@@ -63,7 +97,7 @@ SlowCall CallTimer::ApplyDeadlines(const OpenCall& call, uint64_t elapsed_ns, Ti
   const SlowCall slow = {call.plugin, &function, is_completion, may_block, timing->lasted_ns};
 
   const uint64_t warn_ns = is_quick && !is_lenient ? deadlines_.core_warn_ns : deadlines_.warn_ns;
-  if (timing->lasted_ns >= warn_ns && !std::exchange(timing->is_warned, true)) listener_.warn(slow);
+  if (timing->lasted_ns >= warn_ns && !std::exchange(timing->is_warned, true)) Warn(slow);
 
   uint64_t stop_ns = (is_lenient ? may_block : !is_quick) ? deadlines_.disk_stop_ns : deadlines_.stop_ns;
   if (function.thread == KW_THREAD_CONTROL || is_copy) stop_ns = deadlines_.control_stop_ns;
@@ -138,9 +172,10 @@ void Watchdog::RunLoop(bool is_precise) {
     const auto now = steady_clock::now();
     const nanoseconds elapsed = std::min<nanoseconds>(now - std::exchange(sampled_at, now), 2 * period);
     std::vector<OpenCall> calls = ListOpenCalls();
+    // Completions have long deadlines, and a plugin can leave thousands of them open permanently.
+    if (!calls.empty()) alert_until = now + kAlertTime;
     // A wrapper's completion waits for that of the inner plugin, which was created later.
     for (const CompletionSource* source : std::views::reverse(sources_)) source->ListPending(&calls);
-    if (!calls.empty()) alert_until = now + kAlertTime;
     lock.unlock();
     std::vector<SlowCall> slow_calls = timer_.AddSample(calls, static_cast<uint64_t>(elapsed.count()));
     lock.lock();

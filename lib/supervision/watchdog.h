@@ -8,10 +8,13 @@
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <thread>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "supervision/call_stack.h"
@@ -37,6 +40,8 @@ struct OpenCall {
   const Function* function = nullptr;
   pid_t thread = 0;              // It is 0 for a completion.
   uint64_t nested_sequence = 0;  // It changes when the call makes another call.
+  // The completion may wait in a queue of its plugin. Its time counts only while that queue makes no progress.
+  bool may_queue = false;
 };
 
 struct SlowCall {
@@ -58,7 +63,8 @@ class CompletionSource {
 class CallTimer {
  public:
   struct Listener {
-    std::function<void(const SlowCall&)> warn;  // It is called once for each call.
+    std::function<void(const SlowCall&)>
+        warn;  // It is called once for a call, or for a crowd of completions.
     std::function<void(const Fault&)> stop;
     std::function<DiskWaits()> find_disk_waits = &FindDiskWaits;
   };
@@ -76,14 +82,21 @@ class CallTimer {
     uint64_t lasted_ns = 0;
     uint64_t unexcused_ns = 0;  // The part of lasted_ns that counts toward the stop.
     bool is_warned = false;
+    uint64_t age_ns = 0;  // Unlike lasted_ns, it includes the time in a queue that makes progress.
+    const PluginLabel* maybe_queue = nullptr;  // The plugin in whose queue the call may wait.
   };
 
+  // Returns the plugins that have completed a call since the previous sample, after it had waited in their queue.
+  [[nodiscard]] std::set<const PluginLabel*> FindMovingQueues(const std::vector<OpenCall>& calls) const;
+  void Warn(const SlowCall& call);
   SlowCall ApplyDeadlines(const OpenCall& call, uint64_t elapsed_ns, Timing* timing);
   void ExcuseDiskWaits(const OpenCall& call, bool may_block, uint64_t elapsed_ns, Timing* timing);
 
   const Deadlines deadlines_;
   const Listener listener_;
   std::unordered_map<const void*, Timing> timings_;
+  uint64_t now_ns_ = 0;  // The sum of the samples' times.
+  std::map<std::pair<const PluginLabel*, const Function*>, uint64_t> quiet_until_ns_;
   std::optional<DiskWaits> disk_waits_;  // They are read only for a sample that needs them.
   DiskWaits previous_disk_waits_;
 };

@@ -6,6 +6,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <array>
 #include <future>
 #include <string>
 
@@ -91,6 +93,59 @@ TEST_F(CallTimerTest, WithPluginChecksTheDeadlinesApplyToAStalledDisk) {
   disk_waits_ = {{kThread, 5}};
   EXPECT_EQ(RunUntilStop({MakeCall(kInner, kWrite)}), 600);
   EXPECT_EQ(RunUntilStop({MakeCall(kInner, kStats)}), 60);
+}
+
+// Samples the completions of one function once a second. Returns the second of the first warning.
+int FindFirstWarning(const std::function<std::vector<uint64_t>(int second)>& list_open, bool may_queue,
+                     int* warning_count = nullptr) {
+  static constexpr Function kAuthenticate{.name = "authenticator.authenticate", .is_timed_by_host = true};
+  static const std::array<char, 2000> kSlots{};
+  int second = 0, first = kNever;
+  CallTimer timer({},
+                  {.warn =
+                       [&](const SlowCall&) {
+                         if (first == kNever) first = second;
+                         if (warning_count != nullptr) ++*warning_count;
+                       },
+                   .stop = [](const Fault&) { ADD_FAILURE() << "a call with a deadline stopped the node"; }});
+  for (; second < 700; ++second) {
+    std::vector<OpenCall> calls;
+    for (const uint64_t id : list_open(second)) {
+      calls.push_back(
+          {.key = &kSlots.at(id), .plugin = &kInner, .function = &kAuthenticate, .may_queue = may_queue});
+    }
+    timer.AddSample(calls, 1'000'000'000);
+  }
+  return first;
+}
+
+std::vector<uint64_t> ListRange(uint64_t begin, uint64_t end) {
+  std::vector<uint64_t> ids;
+  for (uint64_t id = begin; id < end; ++id) ids.push_back(id);
+  return ids;
+}
+
+TEST(CompletionTimerTest, ManyLostCompletionsCauseOneWarningAndNoStop) {
+  for (const bool may_queue : {false, true}) {
+    int count = 0;
+    EXPECT_EQ(FindFirstWarning([](int) { return ListRange(0, 50); }, may_queue, &count), 5);
+    EXPECT_EQ(count, 1);
+  }
+}
+
+TEST(CompletionTimerTest, OnlyAQueueThatMakesProgressExcusesItsCalls) {
+  const auto drain = [](int second) { return ListRange(second, 60); };
+  EXPECT_EQ(FindFirstWarning(drain, /*may_queue=*/true), kNever);
+  EXPECT_EQ(FindFirstWarning(drain, /*may_queue=*/false), 5);
+  const auto stall = [](int second) { return ListRange(std::min(second, 30), 60); };
+  EXPECT_EQ(FindFirstWarning(stall, /*may_queue=*/true), 35);
+}
+
+TEST(CompletionTimerTest, QuickCallsDoNotExcuseALostOne) {
+  const auto overtake = [](int second) {
+    return std::vector<uint64_t>{0, static_cast<uint64_t>(second) + 1};
+  };
+  EXPECT_EQ(FindFirstWarning(overtake, /*may_queue=*/true), 5);
 }
 
 // Opening a FIFO blocks in the same system call as opening a file on a stalled file system.
