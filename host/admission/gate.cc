@@ -16,6 +16,7 @@
 #include "kernel/base/caller.h"
 #include "kernel/base/request_weight.h"
 #include "keyway/admission.hpp"
+#include "keyway/request_arrival.h"
 #include "limits/rule.h"
 
 namespace keyway::admission {
@@ -23,6 +24,7 @@ namespace {
 
 constexpr size_t kSubmitBatchMax = 256;
 constexpr uint64_t kSweepIntervalNs = 100'000'000;
+constexpr uint64_t kNamedDelayNs = 500'000'000;  // Vitals calls a request slow from this delay on.
 constexpr uint64_t kWaitNsMax = 60'000'000'000;  // For a sleep, a delay and the pause of a watch.
 
 void ApplyPriority(const Candidate& candidate) {
@@ -145,6 +147,7 @@ void Gate::Submit(kw_request* const* requests, size_t count) {
       AskPlugins(&candidate, now_ns, &decision);
       if (!decision.has_passed()) {
         LowerReplyLimit(requests[i]);
+        RecordArrival(requests[i], now_ns);
         HoldOrRefuse(candidate, now_ns, decision);
         continue;
       }
@@ -243,6 +246,7 @@ void Gate::RunLoop() {
 
 void Gate::WaitForWork(std::unique_lock<std::mutex>* lock) {
   Set(metrics_.waiting, static_cast<int64_t>(queues_.size()));
+  if (queues_.size() == 0) longest_delay_ns_.store(0);
   const uint64_t now_ns = clock_->MonoNs();
   uint64_t due_ns =
       queues_.size() == 0 ? now_ns + kWaitNsMax : std::min(queues_.next_due_ns(), next_sweep_ns_);
@@ -257,6 +261,11 @@ std::string Gate::FindRefusingRule() const {
   const std::lock_guard lock(mutex_);
   const auto rule = rule_names_.find(refusing_queue_);
   return rule == rule_names_.end() ? "" : rule->second;
+}
+
+Gate::DelayCause Gate::FindDelayCause() const {
+  const std::lock_guard lock(mutex_);
+  return delay_cause_;
 }
 
 void Gate::RefuseTimedOut(const Candidate& candidate, uint64_t now_ns) {
@@ -310,9 +319,18 @@ void Gate::EndAbandonedRequests() {
   if (now_ns < next_sweep_ns_) return;
   next_sweep_ns_ = now_ns + kSweepIntervalNs;
   const std::lock_guard lock(mutex_);
-  const std::vector<Candidate> abandoned =
-      queues_.RemoveIf([now_ns](const Candidate& candidate) { return IsAbandoned(candidate, now_ns); });
+  Candidate oldest = {.delayed_ns = now_ns};
+  const std::vector<Candidate> abandoned = queues_.RemoveIf([&](const Candidate& candidate) {
+    if (candidate.delayed_ns < oldest.delayed_ns) oldest = candidate;
+    return IsAbandoned(candidate, now_ns);
+  });
   for (const Candidate& candidate : abandoned) RefuseTimedOut(candidate, now_ns);
+  const uint64_t delay_ns = now_ns - oldest.delayed_ns;
+  if (delay_ns >= kNamedDelayNs) {
+    const auto rule = rule_names_.find(oldest.queue);
+    delay_cause_ = {plugins_[oldest.plugin].id, rule == rule_names_.end() ? "" : rule->second};
+  }
+  longest_delay_ns_.store(delay_ns);
 }
 
 void Gate::ResumeWatches(uint64_t until_ns) {

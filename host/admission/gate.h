@@ -38,6 +38,10 @@ class Gate {
   using Rules = std::map<std::string, std::string>;  // Values by name.
   // The users that have the role root. It is empty while authentication is disabled.
   using Administrators = std::optional<std::set<std::string, std::less<>>>;
+  struct DelayCause {
+    std::string plugin;
+    std::string rule;  // It is empty unless the queue belongs to a rule of `keywayctl limit`.
+  };
 
   // `plugins` are started, and come with their IDs. The pointers are borrowed, and must outlive this object.
   Gate(core::MemberHandle* node, const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
@@ -63,6 +67,10 @@ class Gate {
   [[nodiscard]] uint64_t rules_version() const { return rules_version_.load(); }
   // [any] Returns the name of the limit that has refused a request last, or nothing.
   [[nodiscard]] std::string FindRefusingRule() const;
+  // [any] Returns the longest time for which a plugin has delayed a request that still waits.
+  [[nodiscard]] uint64_t longest_delay_ns() const { return longest_delay_ns_.load(); }
+  // [any] Returns the cause of the latest delay that was long enough to make a request slow.
+  [[nodiscard]] DelayCause FindDelayCause() const;
   // [any]
   void SetAdministrators(Administrators administrators);
   // [core] Has the contract of Host::AdmitWatch(). A watch that replays no history must have a start_revision of 0.
@@ -123,7 +131,7 @@ class Gate {
   const Metrics metrics_;
   std::atomic<bool> has_rules_ = false;
   std::atomic<bool> enforces_rules_ = false;
-  std::atomic<uint64_t> rules_version_ = 0;
+  std::atomic<uint64_t> rules_version_ = 0, longest_delay_ns_ = 0;
   Ranking ranking_;             // [core]
   uint64_t next_sweep_ns_ = 0;  // Of the gate's thread.
   std::thread thread_;
@@ -137,6 +145,7 @@ class Gate {
   Rules rules_;
   std::map<uint64_t, std::string> rule_names_;  // By the number of their queue.
   uint64_t refusing_queue_ = 0;
+  DelayCause delay_cause_;
   bool are_rules_new_ = true;
   bool is_stopped_ = false;
   uint64_t wake_ns_ = 0;  // When the sleeping thread wakes by itself. It is 0 while the thread runs.

@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "host/admission/testing/gate_test_util.h"
+#include "keyway/request_arrival.h"
 
 namespace keyway::admission {
 namespace {
@@ -124,6 +125,24 @@ TEST_F(GateTest, DelayedRequestsKeepTheirOrderAndHoldUpNoOthers) {
   ASSERT_TRUE(WaitUntil([&] { return submitted().size() == 4; }));
   EXPECT_EQ(submitted(), (Requests{batch[2], batch[0], batch[1], batch[3]}));
   EXPECT_EQ(first_.waited_ns, first_.delay_ns);
+}
+
+TEST_F(GateTest, ADelayIsMeasuredAndCountsFromTheArrival) {
+  first_.delay_ns = 2000 * kMillisecondNs;
+  StartGate();
+  const uint64_t submitted_ns = clock_.MonoNs();
+  const Requests batch = {MakePut("slow"), MakePut("slow")};
+  RecordArrival(batch[1], submitted_ns - 5);
+  Submit(batch);
+
+  clock_.Advance(1990 * kMillisecondNs);
+  ASSERT_TRUE(WaitUntil([&] { return gate_->longest_delay_ns() == 1990 * kMillisecondNs; }));
+  EXPECT_EQ(gate_->FindDelayCause().plugin, "first");
+
+  clock_.Advance(10 * kMillisecondNs);
+  ASSERT_TRUE(WaitUntil([&] { return submitted().size() == 2 && gate_->longest_delay_ns() == 0; }));
+  EXPECT_EQ(TakeArrival(batch[0], 0), submitted_ns);
+  EXPECT_EQ(TakeArrival(batch[1], 0), submitted_ns - 5);
 }
 
 TEST_F(GateTest, AFullQueueRefusesTheNewestRequest) {

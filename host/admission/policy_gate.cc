@@ -15,6 +15,7 @@
 #include "kernel/base/caller.h"
 #include "keyway/admission.hpp"
 #include "keyway/member_queries.h"
+#include "keyway/request_arrival.h"
 
 namespace keyway::admission {
 namespace {
@@ -357,7 +358,10 @@ bool PolicyGate::DeferRenewal(const Check& failed) {
 }
 
 void PolicyGate::Park(const CheckPtr& check) {
-  if (std::exchange(check->is_in_submit, false)) LowerReplyLimit(check->request);
+  if (std::exchange(check->is_in_submit, false)) {
+    LowerReplyLimit(check->request);
+    RecordArrival(check->request, clock_->MonoNs());
+  }
   std::unique_lock lock(mutex_);
   if (is_stopped_ || parked_.size() >= kParkedChecksMax) {
     const Outcome outcome =

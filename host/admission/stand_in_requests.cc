@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "kernel/base/bytes.h"
+#include "keyway/request_arrival.h"
 
 namespace keyway::admission {
 namespace {
@@ -59,6 +60,7 @@ kw_request* MakeFilteredLeaseQuery(kw_request* original, OwnedReply allowed) {
                                              std::move(allowed)};
   query->copy.req.ctx = query;
   query->copy.req.done = &FilteredLeaseQuery::Finish;
+  TakeArrival(original, 0);  // The copy has the time, and the plugin may use the original again.
   return &query->copy.req;
 }
 
@@ -67,6 +69,7 @@ kw_request* MakePlainInspection(kw_request* original) {
   query->copy.req.flags |= kPlainViewFlag;
   query->copy.req.ctx = query;
   query->copy.req.done = &PlainInspection::Finish;
+  TakeArrival(original, 0);  // The copy has the time, and the plugin may use the original again.
   return &query->copy.req;
 }
 

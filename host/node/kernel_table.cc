@@ -1,11 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/node/kernel_table.h"
 
-#include "kernel/api/member_handle.h"
+#include <algorithm>
+#include <cstddef>
+#include <cstring>
+
+#include "host/node/running_node.h"
 #include "host/plugins/host_services.h"
 #include "host/plugins/traced_callbacks.h"
-#include "host/node/running_node.h"
 #include "host/reports/inventory_json.h"
+#include "kernel/api/member_handle.h"
 
 namespace keyway {
 namespace {
@@ -42,7 +46,19 @@ int32_t Plugins(const kw_host* host, kw_writer* writer) noexcept {
 void HoldRecord(const kw_host*, kw_slice record) noexcept { SharedBytes::Hold(record); }
 void ReleaseRecord(const kw_host*, kw_slice record) noexcept { SharedBytes::Release(record); }
 void Observe(const kw_host* host, const kw_observed* request) noexcept {
-  if (const auto& observers = RunningNodeOf(host).maybe_observers) observers->Tell(*request);
+  // A plugin of ABI 1.2 or earlier passes a shorter struct, and no plugin reports a setting.
+  kw_observed told{};
+  std::memcpy(&told, request, offsetof(kw_observed, setting_value));
+  told.size = sizeof told;
+  // The plugin may say when the request arrived.
+  const uint64_t now_ns = PluginHost::From(host).services().clock->MonoNs();
+  const uint64_t arrived_ns = told.at_ns[KW_AT_SUBMIT];
+  std::ranges::fill(told.at_ns, 0);
+  told.at_ns[KW_AT_SUBMIT] = arrived_ns == 0 ? now_ns : std::min(arrived_ns, now_ns);
+  told.at_ns[KW_AT_ANSWER] = now_ns;
+  RunningNode& running = RunningNodeOf(host);
+  running.plugin_ended.Add(told);
+  if (running.maybe_observers != nullptr) running.maybe_observers->Tell(told);
 }
 
 }  // namespace

@@ -122,6 +122,7 @@ void NodeHost::OnTick() {
   FollowMemoryLevel();
   ProbeFreshness();
   clients_.OnTick(kernel_);
+  for (const SlowRequest& request : deps_.plugin_ended->Take()) reporter_.OnEndedInPlugin(request);
   RecordVitals();
   FollowClosedPrefixes();
   site_lag_.RecordTick(CollectReplicationFacts(kernel_, reports_));
@@ -214,6 +215,7 @@ void NodeHost::RecordVitals() {
            confirmed_us_ == 0 ? 0 : (confirmed_us_ * 1000) + (CountTicksPerProbe() * tick_ns),
        .first_unsynced_index = durable_index < kernel_.raft().last_index() ? durable_index + 1 : 0,
        .is_store_stalled = kernel_.published().impairment == KW_IMPAIRED_APPLY_STALLED,
+       .admission_delay_ns = deps_.gate->longest_delay_ns(),
        .is_way_back_lost = IsWayBackLost(kernel_)});
 }
 

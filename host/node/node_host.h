@@ -36,6 +36,7 @@ class NodeHost final : public PolicyHost {
     admission::Gate* gate;
     MemoryGuard* memory;
     Vitals* vitals;
+    PluginEndedRequests* plugin_ended;
     const RecorderSlot* recorder;
     const ConnectionSources* connections;
     std::atomic<bool>* is_everyone_admin;

@@ -97,6 +97,7 @@ core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& 
                                              &gate,
                                              &memory,
                                              &vitals,
+                                             &plugin_ended,
                                              &services->recorder,
                                              &services->connections,
                                              &services->is_everyone_admin};
@@ -111,6 +112,11 @@ core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& 
 Vitals::Suspects RunningNode::ListSuspects(uint64_t now_ns) {
   Vitals::Suspects suspects = vitals.ListSuspects();
   if (suspects.contains("refused_client")) suspects["refusing_rule"] = gate.FindRefusingRule();
+  if (admission::Gate::DelayCause delay = gate.FindDelayCause(); !delay.plugin.empty()) {
+    const bool has_rule = !delay.rule.empty();
+    suspects[has_rule ? "delaying_rule" : "delaying_plugin"] =
+        std::move(has_rule ? delay.rule : delay.plugin);
+  }
   const admission::Ranking::Rows addresses = gate.ranking().BuildReport(1, now_ns).addresses;
   const auto add_holder = [&](const char* key, uint64_t admission::Load::* held, uint64_t count_min) {
     const auto row =

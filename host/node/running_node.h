@@ -30,6 +30,7 @@ struct RunningNode {
   NodePresenter presenter;
   times::TimeKeeper time_keeper;
   Vitals vitals;
+  core::PluginEndedRequests plugin_ended;
   const std::unique_ptr<core::Observers> maybe_observers;
   const std::unique_ptr<core::MemberHandle> node;
   admission::Gate gate;

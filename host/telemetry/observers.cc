@@ -24,9 +24,8 @@ constexpr size_t Aligned(size_t bytes) { return (bytes + kAlignment - 1) / kAlig
 size_t BytesOf(const kw_observed& request) {
   size_t bytes = sizeof request + request.touch_count * sizeof(kw_touch);
   const kw_caller& caller = request.caller;
-  for (const size_t text :
-       {caller.name.len, caller.address.len + caller.trace_bytes, request.subject.len, request.role.len,
-        request.setting_value.len}) {
+  for (const size_t text : {caller.name.len, caller.address.len + caller.trace_bytes, request.subject.len,
+                            request.role.len, request.setting_value.len}) {
     bytes += Aligned(text);
   }
   for (size_t i = 0; i < request.touch_count; ++i) {
@@ -140,13 +139,7 @@ void Observers::Flush(bool is_last) {
 
 void Observers::Tell(const kw_observed& request) {
   auto batch = std::make_unique<ObservedBatch>(0);
-  // A plugin of ABI 1.2 or earlier passes a shorter struct, and no plugin reports a setting.
-  kw_observed told{};
-  std::memcpy(&told, &request, offsetof(kw_observed, setting_value));
-  told.size = sizeof told;
-  for (uint64_t& at_ns : told.at_ns) at_ns = 0;
-  told.at_ns[KW_AT_SUBMIT] = told.at_ns[KW_AT_ANSWER] = clock_->MonoNs();
-  KW_CHECK(batch->Add(told));
+  KW_CHECK(batch->Add(request));
   Push(std::move(batch));
 }
 

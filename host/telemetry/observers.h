@@ -14,8 +14,8 @@
 
 #include "kernel/base/clock.h"
 #include "kernel/base/inbox.h"
-#include "kernel/base/metrics.h"
 #include "kernel/base/limits.h"
+#include "kernel/base/metrics.h"
 #include "keyway/observer.h"
 
 namespace keyway::core {
@@ -63,7 +63,7 @@ class Observers {
   void Flush(bool is_last = false);
 
   // ---- [any] ----
-  // The same for what an API plugin has ended.
+  // Adds a request that an API plugin has ended by itself. It has the full size and its times.
   void Tell(const kw_observed& request);
   // Whether so much waits for an observer that needs all that clients have to wait, too.
   bool is_full() const {

@@ -80,6 +80,19 @@ void RequestReporter::OnRequestEnded(const kw_request& request, Outcome outcome,
   maybe_observers_->Add(ended);
 }
 
+void RequestReporter::OnEndedInPlugin(const SlowRequest& request) {
+  const uint64_t limit_ns = options_->slow_request_ms * 1'000'000;
+  if (limit_ns == 0 || request.at_ns[KW_AT_ANSWER] - request.at_ns[KW_AT_SUBMIT] < limit_ns) return;
+  kw_observed ended{};
+  ended.kind = request.kind;
+  ended.code = request.code;
+  ended.caller.kind = request.user.empty() ? KW_CALLER_ANONYMOUS : KW_CALLER_USER;
+  ended.caller.name = ToSlice(request.user);
+  std::ranges::copy(request.at_ns, ended.at_ns);
+  slow_requests_.Add(ended, "", clock_->WallNs());
+  LogIfSlow(ended);
+}
+
 void RequestReporter::KeepIfSlow(const kw_request& request, const kw_observed& ended) {
   const uint64_t limit_ns = options_->slow_request_ms * 1'000'000;
   if (limit_ns == 0 || ended.at_ns[KW_AT_ANSWER] - ended.at_ns[KW_AT_SUBMIT] < limit_ns) return;

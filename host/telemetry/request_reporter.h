@@ -31,6 +31,8 @@ class RequestReporter {
   }
   void OnRequestEnded(const kw_request& request, Outcome outcome, const kw_reply* maybe_reply,
                       const RequestTimes& times, uint64_t now_ns);
+  // Logs and keeps a request that an API plugin has ended by itself, if it was slow. The observers have it already.
+  void OnEndedInPlugin(const SlowRequest& request);
   void OnWatchOpened(uint64_t id, const kw_watch& watch, Outcome outcome);
   void OnWatchEnded(uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome);
   void OnTurnEnd(bool is_last) {

@@ -7,8 +7,11 @@
 #include <array>
 #include <cstdint>
 #include <deque>
+#include <mutex>
 #include <string>
 #include <string_view>
+#include <utility>
+#include <vector>
 
 #include "kernel/base/caller.h"
 #include "keyway/observer.h"
@@ -21,6 +24,29 @@ struct SlowRequest {
   uint64_t wall_ns = 0;
   std::array<uint64_t, KW_AT_END> at_ns = {};
   std::string user, key;
+};
+
+// Passes the requests that an API plugin has ended by itself, such as logins, to the core thread. It has one mutex.
+class PluginEndedRequests {
+ public:
+  void Add(const kw_observed& request) {
+    if (request.at_ns[KW_AT_SUBMIT] == request.at_ns[KW_AT_ANSWER]) return;
+    SlowRequest ended = {.kind = request.kind, .code = request.code};
+    std::ranges::copy(request.at_ns, ended.at_ns.begin());
+    ended.user = DisplayNameOf(request.caller);
+    const std::lock_guard lock(mutex_);
+    if (waiting_.size() < kWaitingMax) waiting_.push_back(std::move(ended));
+  }
+  std::vector<SlowRequest> Take() {
+    const std::lock_guard lock(mutex_);
+    return std::exchange(waiting_, {});
+  }
+
+ private:
+  static constexpr size_t kWaitingMax = 1024;
+
+  std::mutex mutex_;
+  std::vector<SlowRequest> waiting_;
 };
 
 class SlowRequests {

@@ -44,8 +44,6 @@ Vitals::Vitals(MetricsRegistry* metrics, Clock* clock)
     : metrics_(metrics),
       clock_(clock),
       start_ns_(clock->MonoNs()),
-      delayed_requests_(metrics->Gauge("keyway_admission_waiting_requests",
-                                       "Requests that admission plugins are delaying.")),
       collector_(metrics->AddCollector([this](MetricSink& sink) { WriteMetrics(&sink); })) {
   for (size_t i = 0; i < api_counters_.size(); ++i) {
     api_counters_[i].cell =
@@ -85,7 +83,6 @@ void Vitals::RecordError(const kw_caller& caller, int32_t code, uint32_t detail,
 
 void Vitals::RecordStateSymptoms(const Tick& tick, uint64_t before_ns) {
   if (!tick.is_serving || tick.leader_term != leader_term_) unsettled_until_ns_ = tick_ns_ + kSettlingNs;
-  if (std::atomic_ref(*delayed_requests_).load() != 0) limited_until_ns_ = tick_ns_ + kSettlingNs;
   // Waits are counted in ticks, so that a pause of the process is not blamed on the disk.
   const bool has_synced =
       std::exchange(unsynced_index_, tick.first_unsynced_index) != tick.first_unsynced_index;
@@ -96,6 +93,12 @@ void Vitals::RecordStateSymptoms(const Tick& tick, uint64_t before_ns) {
     episodes_[symptom].Add(ToVitalsSeconds(before_ns), ToVitalsSeconds(tick_ns_));
   };
   if (unsynced_ticks_ * tick.period_ns >= kSlowNs || tick.is_store_stalled) add(kDisk);
+  // A limit may concern few of the requests, and they may never finish, so this symptom does not count results.
+  if (are_limits_new_) {
+    episodes_[kDelayedRequests] = {};
+  } else if (tick.admission_delay_ns >= kSlowNs) {
+    add(kDelayedRequests);
+  }
   if (outage_ticks_ > 1) add(kOutage);  // A transfer of the leadership is shorter.
   // Probes are scheduled in ticks. Small delays of the ticks add up for a probe, but not for a client's read.
   if (tick.read_valid_until_ns != figures_.read_valid_until_ns) probe_delay_ns_ = 0;
@@ -118,7 +121,7 @@ void Vitals::RecordRequestSymptoms(const Second& second) {
   if (counts[kConnections] != 0) add(kConnections);
   if (tick_ns_ < unsettled_until_ns_) return;
   const uint64_t failed = std::max(second.failed, counts[kFailedRequests]);
-  const uint64_t slow = tick_ns_ < limited_until_ns_ ? 0 : counts[kSlowRequests];
+  const uint64_t slow = counts[kSlowRequests];
   if (100 * failed > kFailedPercentMin * second.requests || second.has_failed_watch) add(kFailedRequests);
   // Writes finish in order, so one slow write stands for all that clients could not send meanwhile.
   if (100 * slow > kSlowPercentMin * second.requests || second.has_slow_write) add(kSlowRequests);

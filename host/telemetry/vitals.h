@@ -39,7 +39,8 @@ class Vitals {
     uint64_t read_valid_until_ns = 0;
     uint64_t first_unsynced_index = 0;  // It is 0 if the whole log is durable.
     bool is_store_stalled = false;
-    bool is_way_back_lost = false;  // A migration no longer keeps etcd current.
+    uint64_t admission_delay_ns = 0;  // The longest wait of a request that an admission plugin is delaying.
+    bool is_way_back_lost = false;    // A migration no longer keeps etcd current.
   };
 
   // The arguments must outlive this object.
@@ -70,7 +71,7 @@ class Vitals {
   // Call it for each tick, and when the rules change.
   void FollowClosedPrefixes(const ClosedPrefixClients::Rules& rules, uint64_t now_ns);
   void RecordTick(const Tick& tick);
-  // [any] Takes the values of the limits by name. Earlier refusals no longer count after a change.
+  // [any] Takes the values of the limits by name. Earlier refusals and delays no longer count after a change.
   void SetLimits(const std::map<std::string, std::string>& rules);
 
   // Returns those of "failed_client", "refused_client", "over_quota_client" and "blocking_rule" that exist, as
@@ -92,11 +93,12 @@ class Vitals {
     kConnections,
     kLateReads,
     kDisk,
-    kOutage
+    kOutage,
+    kDelayedRequests
   };
   static constexpr std::array kSymptomNames = {
       "failed_requests", "slow_requests", "failed_handshakes", "refused_connections",
-      "late_reads",      "stalled_disk",  "impaired"};
+      "late_reads",      "stalled_disk",  "impaired",          "delayed_requests"};
   struct ApiCounter {
     uint64_t* cell = nullptr;
     uint64_t seen = 0;
@@ -142,9 +144,7 @@ class Vitals {
   uint64_t leader_term_ = 0;
   std::deque<uint64_t> election_times_ns_;  // Of the last minute, oldest first.
   std::array<ApiCounter, kLateReads> api_counters_;
-  uint64_t* const delayed_requests_;
-  // Until these times, an election or a rate limit explains what happens to requests.
-  uint64_t unsettled_until_ns_ = 0, limited_until_ns_ = 0;
+  uint64_t unsettled_until_ns_ = 0;  // Until this time, an election explains what happens to requests.
   uint64_t unsynced_index_ = 0, unsynced_ticks_ = 0, outage_ticks_ = 0;
   uint64_t probe_delay_ns_ = 0;  // The time by which late ticks have put off the next read probe.
   bool has_served_ = false;

@@ -169,16 +169,24 @@ TEST_F(VitalsTest, AStartClientsMistakesAndRareFailuresAreNoTrouble) {
   EXPECT_EQ(ReadGauge("keyway_trouble_seconds"), -1);
 }
 
-TEST_F(VitalsTest, SlowRequestsCountUnlessARateLimitDelaysThem) {
-  for (const int delayed : {1, 0}) {
-    EXPECT_EQ(ReadGauge("keyway_trouble_seconds"), -1);
-    Set(metrics_.Gauge("keyway_admission_waiting_requests", ""), delayed);
-    for (int i = 0; i < 10; ++i) {
-      Add(metrics_.Counter("keyway_client_troubles_total", "", {{"symptom", "slow_requests"}}), 1);
-      RunTicks(10);
+TEST_F(VitalsTest, RequestsThatARateLimitDelaysAreSlow) {
+  const auto run = [this](uint64_t delay_ns) {
+    for (int i = 0; i < 100; ++i) {
+      if (delay_ns >= 500'000'000)
+        Add(metrics_.Counter("keyway_client_troubles_total", "", {{"symptom", "slow_requests"}}), 1);
+      now_ns_ += kTickNs;
+      vitals_.RecordTick({.period_ns = kTickNs, .admission_delay_ns = delay_ns});
     }
-  }
+  };
+  run(400'000'000);
+  EXPECT_EQ(ReadGauge("keyway_trouble_seconds"), -1);
+  run(4'000'000'000);
   EXPECT_GE(ReadGauge("keyway_trouble_ongoing_seconds", "slow_requests"), 8);
+  EXPECT_GE(ReadGauge("keyway_trouble_ongoing_seconds", "delayed_requests"), 8);
+
+  vitals_.SetLimits({{"user=a", "requests=5"}});
+  RunTicks(1);
+  EXPECT_EQ(ReadGauge("keyway_trouble_seconds", "delayed_requests"), -1);
 }
 
 TEST_F(VitalsTest, OnlyALogWithoutProgressIsAStalledDisk) {

@@ -11,6 +11,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/base/thread_role.h"
 #include "kernel/raft/wire.h"
+#include "keyway/request_arrival.h"
 
 namespace keyway::core {
 namespace {
@@ -35,7 +36,8 @@ Inbox::Topic FindTopic(std::string_view frame) {
 std::unique_ptr<MemberHandle> MemberHandle::Create(CoreConfig config, CoreDeps deps, Clock* clock,
                                                    uint64_t (*thread_cpu_ns)(),
                                                    std::vector<std::string> listen_peer_urls) {
-  return std::make_unique<Node>(std::move(config), std::move(deps), clock, thread_cpu_ns, std::move(listen_peer_urls));
+  return std::make_unique<Node>(std::move(config), std::move(deps), clock, thread_cpu_ns,
+                                std::move(listen_peer_urls));
 }
 
 Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu_ns)(),
@@ -193,9 +195,9 @@ void Node::Submit(kw_request* const* requests, size_t count) {
   InboxNode *first = nullptr, *last = nullptr;
   for (size_t i = 0; i < count; ++i) {
     static_assert(sizeof(InboxNode) <= kSubmittedAt * sizeof(requests[i]->kernel[0]));
+    requests[i]->kernel[kSubmittedAt] = TakeArrival(requests[i], now_ns);
     auto* node = new (static_cast<void*>(requests[i]->kernel)) InboxNode;
     node->kind = static_cast<uint64_t>(InboxKind::kRequest);
-    requests[i]->kernel[kSubmittedAt] = now_ns;
     node->next = std::exchange(last, node);
     if (first == nullptr) first = node;
   }
@@ -203,7 +205,9 @@ void Node::Submit(kw_request* const* requests, size_t count) {
 }
 
 void Node::Refuse(kw_request* request, Outcome outcome, std::string text) {
+  const uint64_t arrived_ns = TakeArrival(request, 0);
   std::ranges::fill(request->kernel, 0);
+  request->kernel[kSubmittedAt] = arrived_ns;
   auto refuse = [this, request, outcome, text = std::move(text)] { core_->Refuse(request, outcome, text); };
   inbox_.Push(new Command(std::move(refuse), InboxKind::kClientCommand));
 }

@@ -165,10 +165,31 @@ void CheckHoldings(const MemberView& member, Diagnosis* diagnosis) {
 
 }  // namespace
 
+std::string DescribeDelayCause(const MemberView& member) {
+  if (const std::string rule = member.FindSuspect("delaying_rule"); !rule.empty())
+    return "the limit for " + rule;
+  const std::string plugin = member.FindSuspect("delaying_plugin");
+  return plugin.empty() ? "a rate limit" : "the admission plugin " + plugin;
+}
+
+void ReportDelays(const MemberView& member, const std::string& text, Diagnosis* diagnosis) {
+  // The rules are replicated, and a rule that also refuses requests has its finding already.
+  const std::string rule = member.FindSuspect("delaying_rule");
+  const bool is_refusing = member.Count("keyway_recent_requests", {"outcome", "refused"}) >= kRefusalsMin &&
+                           member.FindSuspect("refusing_rule") == rule;
+  if (is_refusing || diagnosis->Has(Cause::kRequestsDelayed, "cluster")) return;
+  const std::string advice = member.FindSuspect("delaying_plugin").empty()
+                                 ? AdviseOnLimit(rule)
+                                 : "Check the options of that plugin";
+  diagnosis->Add(Cause::kRequestsDelayed, "cluster", text,
+                 advice + ". `keywayctl top` shows the clients and the queues. See " + kRunawayPage);
+}
+
 std::string AdviseOnRequests(const MemberView& member) {
-  std::string advice;
+  std::string advice = DescribeAwaitedPlugins(member, /*seconds_min=*/1);
+  if (!advice.empty()) advice = "Check the plugins and their services: it has waited " + advice + ". ";
   if (member.Count("keyway_policy_failed_total") > 0)
-    advice = "Check the service of its access policy, which has failed to decide requests. ";
+    advice += "Check the service of its access policy, which has failed to decide requests. ";
   for (const std::string& plugin : member.metrics.ListLabels("keyway_auth_last_failure_streak", "plugin"))
     advice += "Check the service of the plugin " + plugin + ", which has failed to decide logins. ";
   return advice +

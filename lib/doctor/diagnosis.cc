@@ -79,6 +79,7 @@ constexpr Consequences kConsequences[] = {
     {Cause::kStandbyLagging, Reach::kSite, MakeCauseSet(Cause::kMemberCutOff, Cause::kReadsFailing)},
     {Cause::kMemberRestarting, Reach::kCluster, kUnsteadyService},
     {Cause::kDiskSlow, Reach::kSubject, kUnsteadyService},
+    {Cause::kRequestsDelayed, Reach::kCluster, MakeCauseSet(Cause::kRequestsSlow)},
     {Cause::kMemberUnstable, Reach::kSubject, MakeCauseSet(Cause::kRequestsSlow)},
     {Cause::kRequestsFailing, Reach::kSubject, MakeCauseSet(Cause::kRequestsSlow)},
     {Cause::kClusterSplit, Reach::kCluster, kLateReport},

@@ -41,6 +41,7 @@ constexpr Symptom kSymptoms[] = {
     {"refused_connections", Cause::kConnectionsExhausted, 3, "refused client connections",
      "Run `keywayctl top --sort connections`. Check [[api]] max_connections, its limit of open files and its "
      "memory"},
+    {"delayed_requests", Cause::kRequestsDelayed, 3, "delayed requests by more than 500 ms"},
     {"slow_requests", Cause::kRequestsSlow, 3,
      "answered requests slowly, or not before their clients gave up,"},
     {"late_reads", Cause::kRequestsSlow, 3, "was late with linearizable reads and watch events"},
@@ -61,7 +62,9 @@ void CheckSymptom(const Survey& survey, const MemberView& member, const Symptom&
   const Label label = {"symptom", symptom.name};
   const std::optional<double> total_s = member.metrics.Sum("keyway_trouble_seconds", label);
   if (!total_s.has_value()) return;
-  const std::string text = std::string(symptom.text) + " during " + ShowWhole(*total_s) +
+  const bool is_delay = symptom.cause == Cause::kRequestsDelayed;
+  const std::string reason = is_delay ? " because of " + DescribeDelayCause(member) : "";
+  const std::string text = symptom.text + reason + " during " + ShowWhole(*total_s) +
                            " s of the last 5 minutes, most recently " +
                            ShowWhole(member.Count("keyway_trouble_age_seconds", label)) + " s ago";
   const bool recurs = member.Count("keyway_trouble_ongoing_episodes", label) >=
@@ -72,6 +75,7 @@ void CheckSymptom(const Survey& survey, const MemberView& member, const Symptom&
   // A standby is far from the leader by design.
   const bool is_expected = member.is_standby && symptom.cause == Cause::kRequestsSlow;
   if ((!recurs && !lasts) || is_expected) return diagnosis->AddNote(member.name(), text);
+  if (is_delay) return ReportDelays(member, text, diagnosis);
   if (diagnosis->Has(symptom.cause, member.name())) return;
   diagnosis->Add(symptom.cause, member.name(), text,
                  symptom.maybe_advice == nullptr ? AdviseOnRequests(member) : symptom.maybe_advice);

@@ -8,9 +8,10 @@
 namespace keyway::doctor {
 namespace {
 
-std::string FormatOpenCall(const std::string& may_block, int seconds) {
-  return R"(keyway_plugin_open_call_seconds{plugin="quota",version="1.2.0",function="admission.admit",may_block=")" +
-         may_block + "\"} " + std::to_string(seconds) + "\n";
+std::string FormatOpenCall(const std::string& may_block, int seconds,
+                           const std::string& function = "admission.admit") {
+  return R"(keyway_plugin_open_call_seconds{plugin="quota",version="1.2.0",function=")" + function +
+         R"(",may_block=")" + may_block + "\"} " + std::to_string(seconds) + "\n";
 }
 
 TEST(PluginRules, AHungPluginExplainsAnUnreachableClientPort) {
@@ -33,11 +34,26 @@ TEST(PluginRules, AHungPluginExplainsAnUnreachableClientPort) {
 TEST(PluginRules, AShortCallOrOneThatMayBlockIsNoFinding) {
   Survey survey = ThreeMembers();
   survey.members[0].metrics.AddText(FormatOpenCall("false", 2));
-  survey.members[1].metrics.AddText(FormatOpenCall("true", 30));
+  survey.members[1].metrics.AddText(FormatOpenCall("true", 30, "kv-store.reclaim"));
   const Report report = Diagnose(survey);
   EXPECT_TRUE(report.findings.empty());
   ASSERT_EQ(report.notes.size(), 1U);
   EXPECT_TRUE(Has(report.notes[0], "b has waited 30 s for the plugin quota 1.2.0"));
+}
+
+TEST(PluginRules, ARequestThatAPluginLeavesUnansweredIsANoteAndThenAFinding) {
+  for (const std::string function : {"authenticator.authenticate", "admission.authorize"}) {
+    Survey early = ThreeMembers(), late = ThreeMembers();
+    early.members[1].metrics.AddText(FormatOpenCall("true", 6, function));
+    EXPECT_TRUE(Diagnose(early).findings.empty());
+    EXPECT_EQ(Diagnose(early).notes.size(), 1U);
+
+    late.members[1].metrics.AddText(FormatOpenCall("true", 20, function));
+    const Report report = Diagnose(late);
+    ASSERT_EQ(report.findings.size(), 1U);
+    EXPECT_EQ(report.findings[0].name(), "requests_failing");
+    EXPECT_TRUE(Has(report.findings[0].finding(), "20 s for the plugin quota 1.2.0 in " + function));
+  }
 }
 
 TEST(PluginRules, ACrashLoopNamesThePlugin) {

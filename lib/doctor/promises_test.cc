@@ -400,6 +400,21 @@ TEST(MetricsTest, LabelsMatchExactlyAndAbsenceIsNoNumber) {
   EXPECT_EQ(metrics.Sum("m", {"b", "2"}), std::nullopt);
 }
 
+TEST_F(Promises, ALimitThatDelaysRequestsIsNamedOnce) {
+  for (const size_t i : {0U, 1U}) {
+    AddTrouble(i, "delayed_requests", 1, 20);
+    AddTrouble(i, "slow_requests", 1, 20);
+  }
+  EXPECT_EQ(ListCauses(), "requests_delayed cluster");
+  EXPECT_TRUE(Has(TextOf(survey_), "because of a rate limit"));
+
+  survey_.members[0].suspects["delaying_plugin"] = "quota";
+  EXPECT_TRUE(Has(TextOf(survey_), "because of the admission plugin quota"));
+
+  survey_.members[0].suspects = {{"delaying_rule", "user=batch"}};
+  EXPECT_EQ(Diagnose(survey_).findings[0].command(), "keywayctl limit remove --for-user=batch");
+}
+
 TEST_F(Promises, BlockingRulesAndLeaksAreFound) {
   for (size_t i = 0; i < 3; ++i) AddMetric(i, "keyway_admission_blocking_rules 1");
   AddMetric(1, "keyway_client_streams_exhausted 1");

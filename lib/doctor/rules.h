@@ -37,6 +37,12 @@ void CheckPlugins(const Survey& survey, Diagnosis* diagnosis);
 
 // Returns "was ended ... by the plugin ..." if a plugin recently ended the member's previous run, and otherwise "".
 std::string DescribePluginFault(const MemberView& member);
+// Returns "7 s for the plugin ..." for the authenticators and admission plugins that keep a request waiting, or "".
+std::string DescribeAwaitedPlugins(const MemberView& member, double seconds_min);
+// Returns the limit or the plugin that has delayed the member's requests.
+std::string DescribeDelayCause(const MemberView& member);
+// Adds the cluster's finding about delayed requests, unless another finding covers them.
+void ReportDelays(const MemberView& member, const std::string& text, Diagnosis* diagnosis);
 bool HasLeader(const MemberView& member);
 // Returns the advice for a member whose requests fail or are slow.
 std::string AdviseOnRequests(const MemberView& member);

@@ -5,7 +5,9 @@
  *
  *   FAULT       crash, overflow, exit, _exit, pthread_exit or hang
  *   FAULT_SITE  table (any function of the interface), load, start, thread, done, deliver, timer or completion
- *   FAULT_FILE  if it is set, the plugin works unless this file exists */
+ *   FAULT_FILE  if it is set, the plugin works unless this file exists
+ *
+ * With LOSES_COMPLETIONS, the build makes an authenticator or a policy that never completes a call. */
 #define _GNU_SOURCE
 #define KW_PLUGIN_ABI_MINOR 5
 #include <pthread.h>
@@ -62,6 +64,11 @@ static int32_t recover(kw_plugin* plugin, kw_hard_state* state, kw_log_bounds* b
 }
 
 static int32_t never_complete(void) { return KW_PENDING; }
+#ifdef LOSES_COMPLETIONS
+#define DECIDE ((void*)never_complete)
+#else
+#define DECIDE CALL
+#endif
 
 static size_t observe(kw_plugin* plugin, const kw_observed* const* requests, size_t count) {
   call();
@@ -75,13 +82,13 @@ static const void* get(kw_plugin* plugin, const char* id) {
   static const kw_transport transport = {sizeof transport, 0, 8 << 20, CALL, CALL, CALL, CALL};
   static const kw_authenticator authenticator = {.size = sizeof authenticator,
                                                  .caps = KW_AUTH_CHAINS | KW_KNOWS(KW_EVIDENCE_TOKEN),
-                                                 .authenticate = CALL,
+                                                 .authenticate = DECIDE,
                                                  .issue_token = CALL};
   static const kw_observer metrics = {sizeof metrics, 0, CALL};
   static const kw_request_observer observer = {sizeof observer, 0, observe};
   static const kw_http_handler handler = {.size = sizeof handler, .mount_path = "/faulty/", .handle = CALL};
   static const kw_admission admission = {.size = sizeof admission, .admit = CALL, .charge = (void*)getpid};
-  static const kw_admission policy = {.size = sizeof policy, .authorize = CALL};
+  static const kw_admission policy = {.size = sizeof policy, .authorize = DECIDE};
   static const kw_recorder recorder = {sizeof recorder, 0, CALL, CALL, CALL, CALL};
   if (strcmp(id, KW_KV_STORE) == 0) return &store;
   if (strcmp(id, KW_LOG_STORE) == 0) return &log;

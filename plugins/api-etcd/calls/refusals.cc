@@ -10,7 +10,7 @@
 namespace keyway::api_etcd {
 
 void Refusals::Tell(const Server& server, const kw_caller& caller, std::string_view rpc, int32_t code,
-                    uint64_t now_ns) {
+                    uint64_t arrived_ns, uint64_t now_ns) {
   kw_observed refused = {};
   {
     std::lock_guard lock(mutex_);
@@ -30,6 +30,7 @@ void Refusals::Tell(const Server& server, const kw_caller& caller, std::string_v
   refused.kind = KW_OBSERVED_REFUSED;
   refused.code = code;
   refused.caller = caller;
+  refused.at_ns[KW_AT_SUBMIT] = arrived_ns;
   refused.subject = Slice(rpc.substr(0, kRefusedNameBytesMax));
   server.kernel->observe(server.host, &refused);
 }

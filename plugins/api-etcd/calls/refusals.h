@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Tells the observers of what the kernel never hears of: requests that are none. However many come, a few of them a
-// second are told of, and how many were not.
+// Tells the observers of what the kernel never hears of: malformed requests, and those that end while they wait in this
+// plugin. Only a few are reported in each second, with the number of the others.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +18,7 @@ struct Server;
 class Refusals {
  public:
   void Tell(const Server& server, const kw_caller& caller, std::string_view rpc, int32_t code,
-            uint64_t now_ns);
+            uint64_t arrived_ns, uint64_t now_ns);
 
  private:
   std::mutex mutex_;

@@ -8,15 +8,15 @@
 #include <algorithm>
 #include <cstring>
 
+#include "calls/token_monitor.h"
+#include "gateway/local_client.h"
 #include "http2/gzip.h"
 #include "http2/header_values.h"
 #include "http2/http2_session.h"
 #include "keyway/redact.hpp"
-#include "gateway/local_client.h"
 #include "rpcs/large_range.h"
 #include "rpcs/rpc_stream.h"
 #include "rpcs/rpc_unary.h"
-#include "calls/token_monitor.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -28,7 +28,8 @@ constexpr uint64_t kExpirySlackNs = 1'000'000'000;
 // RFC 9110, section 11: the case of the scheme does not matter, and several spaces may follow it.
 std::string_view RemoveBearerScheme(std::string_view value) {
   constexpr std::string_view kScheme = "Bearer ";
-  if (value.size() < kScheme.size() || strncasecmp(value.data(), kScheme.data(), kScheme.size()) != 0) return value;
+  if (value.size() < kScheme.size() || strncasecmp(value.data(), kScheme.data(), kScheme.size()) != 0)
+    return value;
   return value.substr(std::min(value.find_first_not_of(' ', kScheme.size()), value.size()));
 }
 
@@ -92,12 +93,29 @@ void Stream::TellLogin(std::string_view user, const Status& status, bool is_exte
   login.code = status.code;
   login.caller = caller();
   login.subject = Slice(RedactToken(user));
+  login.at_ns[KW_AT_SUBMIT] = started_ns_;
+  is_known_to_host_ = true;
   if (is_external) {
     login.flags = KW_OBSERVED_EXTERNAL;
     login.caller.kind = KW_CALLER_USER;
     login.caller.name = login.subject;
   }
   io()->server().kernel->observe(io()->server().host, &login);
+}
+
+void Stream::RecordEnd(int32_t code) {
+  constexpr uint64_t kWaitNsMin = 100'000'000;
+  Server& server = io()->server();
+  if (!is_started_) {
+    if (maybe_rare_ == nullptr || !maybe_rare_->awaits_start) return;
+    server.metrics.Started(method()->rpc);
+  }
+  const uint64_t elapsed_ns = io()->now_ns() - started_ns_;
+  server.metrics.Handled(method()->rpc, code, elapsed_ns);
+  if (code == KW_OK || elapsed_ns < kWaitNsMin || method()->type != RpcType::kUnary) return;
+  if (handler_ != nullptr && method()->rpc != Rpc::kAuthenticate) return;  // A lock waits by design.
+  if (is_known_to_host_ && (maybe_call_ == nullptr || !maybe_call_->is_waiting)) return;
+  server.refusals.observed.Tell(server, caller(), method()->path, code, started_ns_, io()->now_ns());
 }
 
 void Stream::Orphan() {
@@ -143,6 +161,7 @@ void Stream::OnHeadersEnd() {
   } else if (head_.is_grpc() && !session_->serves_grpc()) {
     RefuseHttp(404);
   } else if (head_.is_grpc()) {
+    started_ns_ = io()->now_ns();
     StartGrpc();
   } else {
     StartHttp();
@@ -189,7 +208,6 @@ bool Stream::CheckStart() {
   is_started_ = true;
   server.metrics.Started(method()->rpc);
   if (method()->type != RpcType::kUnary) server.metrics.streams.Add();
-  started_ns_ = io()->now_ns();
   if (head_.encoding() == RequestHead::Encoding::kOther) {
     Refuse({KW_UNIMPLEMENTED,
             "grpc: Decompressor is not installed for grpc-encoding \"" + head_.text().encoding + "\""});
@@ -197,6 +215,10 @@ bool Stream::CheckStart() {
   }
   if (server.is_learner() && !method()->serves_on_learner) {
     Finish(FromDetail(KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER));
+    return false;
+  }
+  if (IsPrematureHealthCheck()) {
+    Finish({KW_UNAVAILABLE, "etcdserver: member is impaired: it is still starting"});
     return false;
   }
   if (head_.is_client_version_odd()) {
@@ -276,18 +298,22 @@ void Stream::StartHandler() {
   if (!CountAsOpen()) return;
   handler_ = MakeStreamHandler(this);
   // A unary RPC without a handler needs no timer: StartUnary() checks its token.
-  if (handler_ == nullptr || token_user_ == nullptr || token_user_->principal.kind == KW_CALLER_ANONYMOUS) return;
+  if (handler_ == nullptr || token_user_ == nullptr || token_user_->principal.kind == KW_CALLER_ANONYMOUS)
+    return;
   const Rpc rpc = method()->rpc;
   // These send the data of one moment, at which the token was valid. etcd's clients cannot resume them.
   const bool is_download = rpc == Rpc::kSnapshot || rpc == Rpc::kRangeStream;
-  if (is_finished_ || is_recipe_step() || IsForEverybody(rpc) || (is_download && token_user_->is_of_password())) {
+  if (is_finished_ || is_recipe_step() || IsForEverybody(rpc) ||
+      (is_download && token_user_->is_of_password())) {
     return;
   }
-  handler_ = std::make_unique<TokenMonitor>(this, std::move(handler_), token_user_, [this] { OnTokenInvalid(); });
+  handler_ =
+      std::make_unique<TokenMonitor>(this, std::move(handler_), token_user_, [this] { OnTokenInvalid(); });
   StreamTimer& timer = rare().expiry_timer;
   timer.stream = this;
   timer.fire = [](TimerWheel::Timer* fired) { static_cast<StreamTimer*>(fired)->stream->OnTokenInvalid(); };
-  if (token_user_->expires_ns != UINT64_MAX && !OutlivesToken()) io()->timers().Set(&timer, token_user_->expires_ns);
+  if (token_user_->expires_ns != UINT64_MAX && !OutlivesToken())
+    io()->timers().Set(&timer, token_user_->expires_ns);
 }
 
 // Only the status tells the client. Several clients crash on a watch response that they did not request.
@@ -300,8 +326,8 @@ void Stream::OnTokenInvalid() {
   const bool can_log_in_again = token_user_->is_of_password() || token_user_->token.starts_with(kLoginPrefix);
   if (!can_log_in_again) {
     const bool has_expired = io()->now_ns() + kExpirySlackNs >= token_user_->expires_ns;
-    return Finish(InvalidToken(token_user_->token,
-                               has_expired ? "expired: the token has expired" : "other: the token is no longer valid"));
+    return Finish(InvalidToken(token_user_->token, has_expired ? "expired: the token has expired"
+                                                               : "other: the token is no longer valid"));
   }
   Status status = FromDetail(KW_DETAIL_INVALID_AUTH_TOKEN);
   // etcd's clients log in again and resume a watch after Unavailable. Unauthenticated would end it permanently.
@@ -560,6 +586,7 @@ void Stream::StartUnary() {
   const Status status = StartUnaryCall(this, call, message);
   if (status.code == KW_OK && !is_finished_) {
     maybe_call_ = call;
+    call->arrived_ns = started_ns_;
     Submit(call);
     return;
   }
@@ -574,7 +601,8 @@ void Stream::Submit(Call* call) {
   caller = this->caller();
   // As in etcd, any verified certificate may read what all users may. Patroni 3 lists the members before it logs in.
   const bool is_for_any_user = method()->rpc == Rpc::kMemberList || method()->rpc == Rpc::kStatus;
-  if (is_for_any_user && caller.kind == KW_CALLER_ANONYMOUS && !has_token_ && session_->connection()->has_certificate()) {
+  if (is_for_any_user && caller.kind == KW_CALLER_ANONYMOUS && !has_token_ &&
+      session_->connection()->has_certificate()) {
     caller.kind = KW_CALLER_USER;
     caller.name = Slice("(client certificate)");
   }
@@ -590,6 +618,7 @@ void Stream::Submit(Call* call) {
   if (is_redirectable()) call->request.flags |= KW_REQ_REDIRECTABLE;
   if (head_.is_of_migration()) call->request.flags |= KW_REQ_MIGRATION;
   if (head_.accepts_closed()) call->request.flags |= KW_REQ_ACCEPTS_CLOSED;
+  is_known_to_host_ = true;
   call->account->Submit(call);
 }
 
@@ -611,9 +640,7 @@ void Stream::OnCallDone(Call* call) {
 }
 
 void Stream::OnReset() {
-  if (is_started_ && !is_finished_) {
-    io()->server().metrics.Handled(method()->rpc, KW_CANCELLED, io()->now_ns() - started_ns_);
-  }
+  if (!is_finished_) RecordEnd(KW_CANCELLED);
   is_finished_ = true;
   Orphan();
 }

@@ -14,14 +14,14 @@
 #include <vector>
 
 #include "calls/account.h"
-#include "http2/body.h"
 #include "calls/call.h"
 #include "calls/redirect_pacer.h"
-#include "http1/http_routes.h"
-#include "options.h"
-#include "http2/request_head.h"
-#include "sockets/timer_wheel.h"
 #include "calls/token.h"
+#include "http1/http_routes.h"
+#include "http2/body.h"
+#include "http2/request_head.h"
+#include "options.h"
+#include "sockets/timer_wheel.h"
 
 namespace keyway::api_etcd {
 
@@ -167,11 +167,11 @@ class Stream final : public CallOwner, public HttpExchange {
     Buffer to_compress;             // The one that is being written.
     std::string encoded_text;       // Of the error.
     std::string_view http_status;   // Of a request that is no RPC, see Refuse().
-    StreamTimer leader_timer;  // Polls the state of the member.
+    StreamTimer leader_timer;       // Polls the state of the member.
     uint64_t held_until_ns = 0;  // The end of the wait for a starting member, or of the delay of a refusal.
     bool awaits_start = false;
     bool has_http_error = false;  // An HTTP request was answered with an error before its end.
-    StreamTimer expiry_timer;  // Ends the RPC when its token expires.
+    StreamTimer expiry_timer;     // Ends the RPC when its token expires.
     bool is_recipe_step = false;  // It has the user of a recipe, whose own stream monitors the token.
   };
 
@@ -197,12 +197,15 @@ class Stream final : public CallOwner, public HttpExchange {
   // Tells the client to send no more of a request that has been answered.
   void StopRequest();
   void OnLeaderTick();
-  void PollMember(void (*fire)(TimerWheel::Timer*));
+  void PollMember(uint64_t delay_ns, void (*fire)(TimerWheel::Timer*));
+  bool IsPrematureHealthCheck();
   bool NeedsStartedMember();
   // Returns true if the RPC has to wait. StartGrpc() then runs again later.
   bool AwaitStartedMember();
   // Returns whether the RPC has not begun, so that its messages must wait.
-  bool is_held() const { return token_question_ != nullptr || (maybe_rare_ != nullptr && maybe_rare_->awaits_start); }
+  bool is_held() const {
+    return token_question_ != nullptr || (maybe_rare_ != nullptr && maybe_rare_->awaits_start);
+  }
   // These return whether a new RPC, or an open stream, ends with "no leader".
   bool LacksRequiredLeader();
   bool HasLostRequiredLeader();
@@ -235,6 +238,8 @@ class Stream final : public CallOwner, public HttpExchange {
   bool Unpack(size_t frame_bytes, kw_slice* message);
   bool RefuseTooLarge(size_t bytes);
   void StartUnary();
+  // Passes the end of the RPC to the metrics, and to the host if it has waited here without reaching the kernel.
+  void RecordEnd(int32_t code);
   void Orphan();
   void DropInput();
   void CountUnsent();
@@ -254,12 +259,13 @@ class Stream final : public CallOwner, public HttpExchange {
   bool has_token_ = false;
   bool has_token_field_ = false;  // It counts more than `authorization`.
   bool is_started_ = false;       // counted in the metrics
-  bool is_finished_ = false;  // the status is known
+  bool is_finished_ = false;      // the status is known
   bool is_http_ = false;
   bool is_processing_ = false;
-  bool is_head_only_ = false;  // what the client wants of an answer over plain HTTP
-  bool is_packing_ = false;    // the message that is being written
-  uint64_t started_ns_ = 0;
+  bool is_head_only_ = false;      // what the client wants of an answer over plain HTTP
+  bool is_packing_ = false;        // the message that is being written
+  bool is_known_to_host_ = false;  // The host has the request, or was told of its end.
+  uint64_t started_ns_ = 0;        // When the head of the RPC arrived.
 
   Buffer in_;
   Account::Unread counted_unsent_;  // of the body, as the account knows it

@@ -26,7 +26,7 @@ constexpr uint64_t kLeaderlessLoginElections = kLeaderlessStreamElections + 2;
 constexpr uint64_t kLeaderWaitElections = kLeaderlessRequestElections + 1;
 constexpr uint64_t kStartWaitElections = 7;
 
-constexpr uint64_t kMemberPollNs = 25'000'000;
+constexpr uint64_t kRedirectPollNs = 25'000'000;
 
 bool IsLeaderlessFor(IoThread* io, uint64_t elections) {
   const Server& server = io->server();
@@ -41,23 +41,31 @@ bool CountsAsDown(const Server& server) {
 
 }  // namespace
 
-void Stream::PollMember(void (*fire)(TimerWheel::Timer*)) {
+void Stream::PollMember(uint64_t delay_ns, void (*fire)(TimerWheel::Timer*)) {
   StreamTimer& timer = rare().leader_timer;
   timer.stream = this;
   timer.fire = fire;
-  io()->timers().Set(&timer, io()->now_ns() + kMemberPollNs);
+  io()->timers().Set(&timer, io()->now_ns() + delay_ns);
 }
 
 // A starting etcd leaves connections in its listen queue, so clients expect a delay and not an error. The kernel cannot hold
 // watches, nor any request before the member has joined.
 bool Stream::NeedsStartedMember() {
   const Server& server = io()->server();
-  if (server.is_serving() || method() == nullptr || is_redirectable()) return false;
-  if (server.is_corrupt() || server.impairment() == KW_IMPAIRED_FENCED) return false;
+  if (!server.is_starting() || method() == nullptr || server.impairment() == KW_IMPAIRED_FENCED) return false;
+  if (IsPrematureHealthCheck()) return true;
+  if (is_redirectable()) return false;
   if (method()->rpc == Rpc::kWatch || head_.wants_leader()) return true;
   const std::string_view service = method()->service;
   return server.raft_term() == 0 && (service == "etcdserverpb.KV" || service == "etcdserverpb.Lease" ||
                                      method()->rpc == Rpc::kAuthenticate);
+}
+
+// `endpoint health` reads a key and then lists the alarms. A read can complete before the start has, so the list waits.
+bool Stream::IsPrematureHealthCheck() {
+  const Server& server = io()->server();
+  return method()->rpc == Rpc::kAlarm && server.is_starting() && server.leader_id() != 0 &&
+         server.impairment() != KW_IMPAIRED_FENCED && !server.has_no_space() && !server.is_learner();
 }
 
 bool Stream::AwaitStartedMember() {
@@ -68,7 +76,8 @@ bool Stream::AwaitStartedMember() {
   }
   if (io()->now_ns() >= until_ns) return false;
   rare().awaits_start = true;
-  PollMember([](TimerWheel::Timer* fired) {
+  // The RPC goes on in the first tick of the timers after the member has become ready.
+  PollMember(0, [](TimerWheel::Timer* fired) {
     Stream* const stream = static_cast<StreamTimer*>(fired)->stream;
     if (stream->AwaitStartedMember()) return;
     stream->rare().awaits_start = false;
@@ -177,8 +186,9 @@ void Stream::SendRedirectWhenDue() {
   }
   const bool has_recovered = io()->server().impairment() == KW_IMPAIRED_NONE;
   if (has_recovered || session_->is_draining() || io()->now_ns() >= rare().held_until_ns) return SendStatus();
-  PollMember(
-      [](TimerWheel::Timer* fired) { static_cast<StreamTimer*>(fired)->stream->SendRedirectWhenDue(); });
+  PollMember(kRedirectPollNs, [](TimerWheel::Timer* fired) {
+    static_cast<StreamTimer*>(fired)->stream->SendRedirectWhenDue();
+  });
 }
 
 }  // namespace keyway::api_etcd

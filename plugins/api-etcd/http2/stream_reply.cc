@@ -80,8 +80,7 @@ void Stream::SubmitTrailersOnly() {
   const std::string_view http_status = maybe_rare_ == nullptr ? std::string_view() : maybe_rare_->http_status;
   const std::string_view text = error_text();
   const nghttp2_nv fields[] = {Field(":status", http_status.empty() ? "200" : http_status, true),
-                               MakeContentTypeField(),
-                               Field("grpc-status", kCodeTexts[code_], true),
+                               MakeContentTypeField(), Field("grpc-status", kCodeTexts[code_], true),
                                Field("grpc-message", text, false)};
   nghttp2_submit_response(session_->raw(), id_, fields, std::size(fields), nullptr);
 }
@@ -131,7 +130,7 @@ void Stream::SetStatus(const Status& status) {
   if (maybe_rare_ != nullptr) io()->timers().Clear(&maybe_rare_->leader_timer);
   if (maybe_rare_ != nullptr) io()->timers().Clear(&maybe_rare_->expiry_timer);
   io()->timers().Clear(&arrival_timer_);
-  if (is_started_) io()->server().metrics.Handled(method()->rpc, code_, io()->now_ns() - started_ns_);
+  RecordEnd(code_);
   Orphan();
   if (!is_processing_) DropInput();
 }
@@ -157,7 +156,8 @@ void Stream::Refuse(const Status& status, std::string_view http_status) {
   if (is_finished_) return;
   Server& server = io()->server();
   server.refusals.observed.Tell(server, caller(), method() == nullptr ? head_.text().path : method()->path,
-                                status.code, io()->now_ns());
+                                status.code, io()->now_ns(), io()->now_ns());
+  is_known_to_host_ = true;
   rare().http_status = http_status;
   Finish(status);
 }
@@ -250,7 +250,8 @@ void Stream::WriteFrames(size_t count, uint8_t flags) {
   while (count != 0) {
     const size_t length = body_.BeginFrame(count);
     count -= length;
-    body_.CopyOut(session_->AppendDataFrame(id_, count == 0 ? flags : uint8_t{NGHTTP2_FLAG_NONE}, length), length);
+    body_.CopyOut(session_->AppendDataFrame(id_, count == 0 ? flags : uint8_t{NGHTTP2_FLAG_NONE}, length),
+                  length);
   }
   CountUnsent();
   if (is_finished_) return;

@@ -14,13 +14,14 @@
 #include <utility>
 
 #include "calls/account.h"
-#include "sockets/connection.h"
-#include "keyway/prefetch.hpp"
-#include "sockets/listener.h"
-#include "http2/stream.h"
-#include "sockets/tls.h"
 #include "calls/token_monitor.h"
 #include "calls/watch_stream.h"
+#include "http2/stream.h"
+#include "keyway/prefetch.hpp"
+#include "keyway/request_arrival.h"
+#include "sockets/connection.h"
+#include "sockets/listener.h"
+#include "sockets/tls.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -160,9 +161,7 @@ void IoThread::FreeHandshakeSlot(Connection* connection) {
   handshakes_.erase(connection->handshake_slot);
 }
 
-IoThread* IoThread::NextServingThread() {
-  return server_->io_threads[server_->placement.Place(now_ns_)];
-}
+IoThread* IoThread::NextServingThread() { return server_->io_threads[server_->placement.Place(now_ns_)]; }
 
 void IoThread::QueueReauthentication(Connection* connection) {
   if (std::exchange(connection->is_to_reauthenticate, true)) return;
@@ -218,6 +217,7 @@ Call* IoThread::NewCall(Account* account, CallOwner* owner, Rpc rpc) {
   call->account = account;
   call->maybe_owner = owner;
   call->rpc = rpc;
+  call->arrived_ns = now_ns_;
   return call;
 }
 void IoThread::FreeCall(Call* call) {
@@ -241,6 +241,7 @@ void IoThread::FreeCall(Call* call) {
 }
 void IoThread::Submit(Call* call) {
   ++outstanding_;
+  RecordArrival(&call->request, call->arrived_ns);
   batch_.push_back(&call->request);
 }
 void IoThread::RunCall(Posted* posted, IoThread* io) {
@@ -439,8 +440,8 @@ void IoThread::PollOnce() {
   epoll_event events[kEventsMax];
   int timeout_ms = timers_.NextMs(now_ns_);
   if (!waiting_.empty() && (timeout_ms < 0 || timeout_ms > kStepIntervalMs)) timeout_ms = kStepIntervalMs;
-  const bool has_more =
-      !output_.dirty.empty() || !to_reauthenticate_.empty() || HasMessagesToHandle() || undelivered_ != nullptr;
+  const bool has_more = !output_.dirty.empty() || !to_reauthenticate_.empty() || HasMessagesToHandle() ||
+                        undelivered_ != nullptr;
   if (has_more || !batch_.empty()) timeout_ms = 0;
   if (timeout_ms != 0) {
     is_asleep_.store(true, std::memory_order_seq_cst);

@@ -64,6 +64,20 @@ TEST(Availability, RequestsAndWatchesWaitForAStartingMember) {
   EXPECT_TRUE(watch.At(0).created());
 }
 
+TEST(Availability, TheAlarmListOfAHealthCheckNeverPrecedesTheStart) {
+  Api api(MakeLongElection());
+  Client client(api.port());
+  api.kernel().SetImpairment(KW_IMPAIRED_STARTING);
+  const int32_t alarms =
+      client.Open("/etcdserverpb.Maintenance/Alarm", {{"client-api-version", "3.7"}}, Frame(""), true);
+  EXPECT_EQ(AwaitError(&client, client.Open("/etcdserverpb.Maintenance/Status", {}, Frame(""), true)), "");
+  EXPECT_FALSE(client.reply(alarms).is_closed);
+
+  api.kernel().Advance(8 * kLongElectionNs);
+  Ping(&client);
+  EXPECT_EQ(AwaitError(&client, alarms), "etcdserver: member is impaired: it is still starting");
+}
+
 TEST(Availability, AClientThatRequiresALeaderGetsAsMuchTimeAsFromEtcd) {
   Api api(MakeLongElection());
   Client client(api.port());

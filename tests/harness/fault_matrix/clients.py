@@ -26,6 +26,15 @@ def rule_that_refuses_requests(scene: Scene) -> Steps:
     scene.follow(finding, "limit remove")
 
 
+@row("requests_delayed", is_long=True)
+def forgotten_limit_that_delays_requests(scene: Scene) -> Steps:
+    node = scene.start(1).one
+    scene.run_ctl("limit", "set", "--prefix=/blue/", "--requests=1")
+    scene.keep_sending(lambda: node.client.get(b"/blue/job"), 0.01)
+    finding = yield Expected("cluster", "^delayed requests .* because of the limit for .*/blue/")
+    scene.follow(finding, "limit remove")
+
+
 @row("client_blocked")
 def forgotten_block(scene: Scene) -> Steps:
     scene.start(1)
