@@ -184,8 +184,12 @@ bool Cluster::StartAlone(size_t slot) {
 
 void Cluster::KillMachine(size_t slot, bool power_loss) {
   DropDeliveries(slot);
+  if (const core::Core* core = nodes_[slot]->core(); core != nullptr && core->raft() != nullptr) {
+    machines_[slot].was_sole_voter = core->raft()->configuration().voters.size() == 1;
+  }
   nodes_[slot]->Kill(power_loss);
-  if (swarm_.sets_back && chaos_ && random_.Coin()) {
+  // The copy of a sole voter elects itself before any other member can refuse it.
+  if (swarm_.sets_back && chaos_ && random_.Coin() && !machines_[slot].was_sole_voter) {
     machines_[slot].copy = std::make_shared<const SimNode::Copy>(nodes_[slot]->CopyData());
   }
   if (clients_ != nullptr) clients_->OnNodeDown(slot);

@@ -115,6 +115,7 @@ class Cluster final : public World {
     uint64_t lost_snapshot =
         0;  // The index of the last one that it had then; its log may not have begun there yet.
     bool is_set_back = false;
+    bool was_sole_voter = false;                // When it last ran.
     core::FrameHeader last_frame;               // That it has sent.
     std::shared_ptr<const SimNode::Copy> copy;  // Of its data directory, some time ago.
     bool is_leaving = false;                    // The operator wants it out.
