@@ -67,6 +67,7 @@ size_t Core::Take(InboxNode* item) {
 }
 
 bool Core::Turn(uint64_t now_ns) {
+  ExtendLeasesAfterPause(now_ns - std::min(now_ns, self_.now_ns));
   self_.now_ns = now_ns;
   service_.ResetBudgets(self_.config.steps.apply_keys_per_turn);
   if (!failed()) port_.BeginTurn(self_.config.steps.append_bytes_per_turn);
@@ -110,7 +111,7 @@ bool Core::StepAll() {
   has_more |= StepStore();
   has_more |= state_.mvcc->DropStored(self_.config.steps.apply_keys_per_turn);
   has_more |= service_.watches.Step();
-  has_more |= service_.own_proposals.ExpireMoreLeases();
+  service_.own_proposals.ExpireMoreLeases();
   MaybeWriteStore(false);
   service_.proposals.Flush();
   DrainRaft();

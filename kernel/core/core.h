@@ -158,6 +158,8 @@ class Core {
 
   // ---- core_lead.cc ----
   void OnRoleMayHaveChanged();
+  // `gap_ns` is the time since the previous turn began.
+  void ExtendLeasesAfterPause(uint64_t gap_ns);
   void LeaveIfDiskStalls();
   void HandOver();
 

@@ -43,6 +43,15 @@ void Core::OnRoleMayHaveChanged() {
   service_.own_proposals.PublishSelf();
 }
 
+// A running member has a turn in every tick. No client could renew a lease during a longer gap, whether the process was
+// stopped, starved or busy. The gap still counts as one tick, so that leases end even if every turn is late.
+void Core::ExtendLeasesAfterPause(uint64_t gap_ns) {
+  const uint64_t gap_ms = gap_ns / 1'000'000, tick_ms = self_.config.tick_ms;
+  if (gap_ms <= tick_ms * self_.config.election_ticks || lead_.role != raft::Role::kLeader) return;
+  state_.leases->SkipPause(static_cast<int64_t>(gap_ms - tick_ms));
+  Log(self_.logger, KW_LOG_WARN, "leader_paused", {{"paused_ms", gap_ms}});
+}
+
 void Core::LeaveIfDiskStalls() {
   DiskStall::Look look;
   look.is_leader = raft_->role() == raft::Role::kLeader;

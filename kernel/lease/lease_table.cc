@@ -24,7 +24,7 @@ Outcome LeaseTable::Grant(int64_t id, int64_t ttl_s, int64_t now_ms) {
   Lease& lease = at->second;
   lease.ttl_s = static_cast<uint64_t>(ttl_s);
   if (primary_) {
-    PutByTime(id, &lease, now_ms + ttl_s * 1000);
+    PutByTime(id, &lease, now_ms - paused_ms_ + ttl_s * 1000);
   } else {
     PutByTtl(id, &lease);
   }
@@ -112,7 +112,7 @@ void LeaseTable::Promote(int64_t now_ms, int64_t extend_ms) {
 }
 
 void LeaseTable::RestartClocks(int64_t now_ms) {
-  promoted_ms_ = now_ms;
+  promoted_ms_ = now_ms - paused_ms_;
   leadership_ = (leadership_ + 1) % (uint64_t{1} << 29);
   if (leadership_ == 0) leadership_ = 1;
 }
@@ -135,6 +135,7 @@ bool LeaseTable::IsOver(int64_t id, const Lease& lease, int64_t now_ms) const {
 }
 
 std::vector<LeaseTable::Left> LeaseTable::DueCheckpoints(int64_t now_ms, int64_t step_s_min, size_t max) {
+  now_ms -= paused_ms_;
   std::vector<Left> due;
   if (!primary_) return due;
   auto at = leases_.lower_bound(looked_at_);
@@ -160,6 +161,7 @@ std::vector<LeaseTable::Left> LeaseTable::DueCheckpoints(int64_t now_ms, int64_t
 bool LeaseTable::HasCheckpoint(int64_t id) const { return checkpoints_.contains(id) || coming_.contains(id); }
 
 int64_t LeaseTable::Renew(int64_t id, int64_t now_ms) {
+  now_ms -= paused_ms_;
   const auto at = leases_.find(id);
   if (!primary_ || at == leases_.end()) return 0;
   Lease& lease = at->second;
@@ -171,6 +173,7 @@ int64_t LeaseTable::Renew(int64_t id, int64_t now_ms) {
 }
 
 void LeaseTable::Revive(int64_t id, int64_t now_ms) {
+  now_ms -= paused_ms_;
   Lease& lease = leases_.find(id)->second;
   TakeOut(id, lease);
   PutByTime(id, &lease, now_ms + static_cast<int64_t>(lease.ttl_s) * 1000);
@@ -187,6 +190,7 @@ std::pair<LeaseTable::Place, bool> LeaseTable::Next() const {
 }
 
 std::vector<int64_t> LeaseTable::Expired(int64_t now_ms, size_t max) {
+  now_ms -= paused_ms_;
   std::vector<int64_t> ids;
   size_t moved = 0;
   for (; !primary_ && !by_time_.empty() && moved < kMovedMax; ++moved) MoveByTtl(by_time_.begin()->second);
@@ -209,6 +213,7 @@ std::vector<int64_t> LeaseTable::Expired(int64_t now_ms, size_t max) {
 }
 
 int64_t LeaseTable::Remaining(int64_t id, int64_t now_ms) const {
+  now_ms -= paused_ms_;
   const auto at = leases_.find(id);
   if (at == leases_.end()) return -1;
   const Lease& lease = at->second;

@@ -66,11 +66,13 @@ class LeaseTable final : public mvcc::LeaseKeys {
   void Promote(int64_t now_ms, int64_t extend_ms);
   // The same for a leader that stays promoted. It keeps the grants and checkpoints that it has proposed.
   void RestartClocks(int64_t now_ms);
+  // Takes `pause_ms` that have just passed out of every lease's time. Later calls still pass the caller's own clock.
+  void SkipPause(int64_t pause_ms) { paused_ms_ += pause_ms; }
   void Demote() { primary_ = false; }
   bool primary() const { return primary_; }
   // Renewals may be waiting that have come at this time or later, for a quorum or for apply: no lease runs out after it
   // until they have had their turn. INT64_MAX: none waits. It is told with each tick.
-  void HoldAt(int64_t time_ms) { held_at_ms_ = time_ms; }
+  void HoldAt(int64_t time_ms) { held_at_ms_ = time_ms - paused_ms_; }
   // The TTL from now on; 0 if the lease is unknown or has run out already.
   int64_t Renew(int64_t id, int64_t now_ms);
   // Gives a lease that Expired() has just returned its full TTL again.
@@ -132,6 +134,7 @@ class LeaseTable final : public mvcc::LeaseKeys {
   int64_t looked_at_ = INT64_MIN;                  // Where DueCheckpoints() goes on.
   bool primary_ = false;
   uint64_t leadership_ = 0;  // Counts promotions.
+  int64_t paused_ms_ = 0;    // All times in this table are the caller's time minus this.
   int64_t promoted_ms_ = 0;
   int64_t held_at_ms_ = INT64_MAX;
   std::vector<LeaseIdReader*> id_readers_;

@@ -439,5 +439,31 @@ TEST(LeaseTable, OneThatIsKeptAliveGetsNoCheckpoint) {
   }
 }
 
+TEST(LeaseTable, APauseDelaysEveryExpiryByExactlyItsDuration) {
+  LeaseTable table;
+  ASSERT_TRUE(table.Grant(1, 10, 0).ok());
+  table.Promote(0, 0);
+  ASSERT_TRUE(table.Grant(2, 10, 1000).ok());
+  ASSERT_TRUE(table.Grant(3, 10, 1000).ok());
+
+  table.SkipPause(60'000);
+
+  EXPECT_EQ(table.Remaining(2, 62'000), 9);
+  EXPECT_TRUE(table.DueCheckpoints(62'000, 1, 10).empty());
+  EXPECT_EQ(table.Renew(3, 62'000), 10);
+  ASSERT_TRUE(table.Grant(4, 10, 63'000).ok());
+  table.HoldAt(69'999);
+  EXPECT_TRUE(table.Expired(70'000, 10).empty());
+  table.HoldAt(INT64_MAX);
+  for (const int64_t id : {1, 2, 3, 4}) {
+    EXPECT_TRUE(table.Expired(68'999 + id * 1000, 10).empty());
+    EXPECT_EQ(table.Expired(69'000 + id * 1000, 10), std::vector<int64_t>{id});
+    table.Forget(id);
+  }
+  ASSERT_TRUE(table.Grant(5, 10, 75'000).ok());
+  table.Promote(80'000, 0);
+  EXPECT_EQ(table.Remaining(5, 80'000), 10);
+}
+
 }  // namespace
 }  // namespace keyway

@@ -89,6 +89,7 @@ struct Message {
   uint64_t commit = 0;  // Append, Heartbeat: leader's commit index (Heartbeat: bounded by the match).
                         // VoteResponse and PreVoteResponse: what the sender knows to be committed.
                         // HeartbeatResponse: the sender's durable index plus one, or 0 if it is unknown.
+                        // AppendResponse: Raft ignores it, and Availability::AddHealth() sets it.
   uint64_t hint = 0;    // AppendResponse with reject: where the leader should probe next. Heartbeat: what
       // is durable of the leader's own log. Append: the leader's Raft::needed_index(), which
   // releases before 0.3 send as 0 and ignore. ReadIndex: the sender's Raft::confirmed_term().

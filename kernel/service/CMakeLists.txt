@@ -18,7 +18,7 @@ keyway_test(NAME service_test SOURCES
   admission/contention_test.cc admission/fair_queue_test.cc admission/intake_test.cc
   availability/impairment_detector_test.cc availability/unconfirmed_test.cc
   read/reads_test.cc
-  write/applier_test.cc write/forwarded_ids_test.cc write/proposals_test.cc
+  write/applier_test.cc write/forwarded_ids_test.cc write/own_proposals_test.cc write/proposals_test.cc
   maintenance/alarms_test.cc maintenance/maintenance_test.cc
   maintenance/snapshots_test.cc
   users/users_test.cc early_digest_test.cc

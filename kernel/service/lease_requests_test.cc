@@ -33,10 +33,11 @@ TEST(Leases, ThoseThatRunOutTogetherAreProposedInSlices) {
 
   member.service.own_proposals.ExpireLeases();
   member.Run();
-  EXPECT_EQ(member.state.leases->count(), 1500u);
-  EXPECT_TRUE(member.service.own_proposals.ExpireMoreLeases());
-  EXPECT_FALSE(member.service.own_proposals.ExpireMoreLeases());
-  member.Run();
+  EXPECT_EQ(member.state.leases->count(), 2500u - 1024u);
+  for (int slice = 0; slice < 2; ++slice) {
+    member.service.own_proposals.ExpireMoreLeases();
+    member.Run();
+  }
   EXPECT_EQ(member.state.leases->count(), 0u);
 }
 

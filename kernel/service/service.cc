@@ -54,7 +54,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
       proposals({parts.self, parts.raft, parts.state, parts.port, &changes, &intake, &admission}),
       forwarded({parts.self, parts.raft, parts.state, parts.port, parts.peers, parts.incarnations, &admission,
                  &changes}),
-      own_proposals({parts.self, parts.raft, parts.state, parts.damage, &proposals}),
+      own_proposals({parts.self, parts.raft, parts.state, parts.damage, &availability, &proposals}),
       space_alarm({parts.self, parts.raft, parts.state, &admission, &proposals}),
       watches({parts.self, parts.raft, parts.state, parts.engine, parts.damage, &availability}),
       applier({parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage,

@@ -670,5 +670,26 @@ TEST(Service, AVoterIsAddedWhenAllOfThreeAreSteadyAndALearnerWhileOneIsDown) {
   EXPECT_EQ(add(false), uint32_t{KW_DETAIL_NONE});
 }
 
+// Any other refusal would make a reconnecting client give up its watch.
+TEST(Service, AWatchIsToldToRetryWhileTheAuditLogIsBehind) {
+  struct BackloggedHost : Host {
+    bool IsBacklogged() const override { return true; }
+  } host;
+  uint32_t detail = KW_DETAIL_NONE;
+  const kw_watch_sink sink = {&detail, [](void* self, kw_delivery* delivery) {
+                                *static_cast<uint32_t*>(self) = delivery->batches[0].detail;
+                                delivery->release(delivery);
+                              }};
+  ServingMember member;
+  member.Lead();
+  member.self.host = &host;
+
+  member.service.watches.Open(
+      1, {.size = sizeof(kw_watch), .caller = {.kind = KW_CALLER_ANONYMOUS}, .key = ToSlice("k"), .sink = &sink});
+  member.service.watches.Flush();
+
+  EXPECT_EQ(detail, uint32_t{KW_DETAIL_STOPPED});
+}
+
 }  // namespace
 }  // namespace keyway::core

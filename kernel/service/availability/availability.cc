@@ -130,6 +130,8 @@ void Availability::OnRaftMessage(const raft::Message& message) {
   if (message.kind == raft::MessageKind::kHeartbeatResponse && message.hint != 0) {
     peer.health = {.is_impaired = message.index != KW_IMPAIRED_NONE, .slowness = message.hint - 1};
   }
+  if (message.kind == raft::MessageKind::kAppendResponse && message.commit != 0)
+    peer.applied_index = message.commit - 1;
   // A heartbeat's commit index is capped at what this member has. Its settled index is the leader's applied index.
   if (message.kind == raft::MessageKind::kHeartbeat && message.term >= parts_.raft->term()) {
     leader_applied_index_ = message.index;
@@ -141,6 +143,7 @@ void Availability::AddHealth(raft::Message* message) const {
   if (message->kind == raft::MessageKind::kHeartbeat) {
     message->forced = is_confirmed_ && !parts_.self->awaits_auth && !parts_.state->users.is_enabled();
   }
+  if (message->kind == raft::MessageKind::kAppendResponse) message->commit = GetAbsorbedIndex() + 1;
   if (message->kind != raft::MessageKind::kHeartbeatResponse) return;
   message->index = reason();
   message->hint = slowness_ + 1;
@@ -149,6 +152,21 @@ void Availability::AddHealth(raft::Message* message) const {
 PeerHealth Availability::GetPeerHealth(uint64_t peer) const {
   const auto found = peers_.find(peer);
   return found == peers_.end() ? PeerHealth() : found->second.health;
+}
+
+uint64_t Availability::GetAbsorbedIndex() const {
+  const bool is_store_behind =
+      parts_.checkpointer->unstored_bytes() >= parts_.self->config.memory.unstored_bytes_max / 2;
+  return is_store_behind ? 0 : parts_.raft->applied_index();
+}
+
+uint64_t Availability::FindSlowestAppliedIndex() const {
+  uint64_t index = GetAbsorbedIndex();
+  for (const auto& [id, peer] : peers_) {
+    const bool is_heard = parts_.self->ticks <= peer.heard_tick + parts_.self->config.election_ticks;
+    if (is_heard && peer.applied_index.has_value()) index = std::min(index, *peer.applied_index);
+  }
+  return index;
 }
 
 // Raft keeps its leader for a while after the last message, and that time counts as without one.

@@ -98,11 +98,15 @@ class Availability {
   [[nodiscard]] bool EndsWatches(bool is_redirectable) const;
 
   [[nodiscard]] PeerHealth GetPeerHealth(uint64_t peer) const;
+  // Returns the index up to which this member and all that it hears have applied the log and can take more. A member
+  // whose store is far behind counts as 0. Members of older releases report nothing, and do not count.
+  [[nodiscard]] uint64_t FindSlowestAppliedIndex() const;
   void set_slowness(uint64_t slowness) { slowness_ = slowness; }
 
  private:
   struct Peer {
     PeerHealth health;
+    std::optional<uint64_t> applied_index;  // Its last GetAbsorbedIndex().
     uint64_t heard_tick = 0;
     uint64_t silent_since_ms = 0;
     bool is_silent = false;  // Its traffic has stopped, although the connection is still open.
@@ -112,6 +116,8 @@ class Availability {
   [[nodiscard]] bool CanServe() const { return detector_.can_serve() && parts_.self->node.serving != 0; }
   [[nodiscard]] bool CanRelayToLeader(const kw_request& request) const;
   [[nodiscard]] bool CanAwaitLeader(const kw_request& request) const;
+  // Returns the applied index, or 0 while the store is so far behind that apply may soon wait for it.
+  [[nodiscard]] uint64_t GetAbsorbedIndex() const;
   [[nodiscard]] bool HasLeader() const;
   [[nodiscard]] bool IsCutOff() const;
   [[nodiscard]] bool NeedsConfirmation() const;

@@ -110,10 +110,9 @@ void Watches::OpenNow(uint64_t id, const kw_watch& watch) {
   if (!parts_.state->is_partial) Publish();  // Of an entry that is half applied, what was told already.
   const kw_slice key = watch.key.len == 0 ? ToSlice({"\0", 1}) : watch.key;  // As the hub has it.
   // STOPPED makes a client retry, on another member if it has one. Any other refusal would end its watch permanently.
-  if (parts_.availability->RefusesWatch(hub_->IsRedirectable(watch)))
+  if (parts_.availability->RefusesWatch(hub_->IsRedirectable(watch)) || parts_.self->host->IsBacklogged())
     return hub_->Open(id, watch, Failure(KW_DETAIL_STOPPED));
-  Outcome permission = parts_.self->host->IsBacklogged() ? Failure(KW_DETAIL_TOO_MANY_REQUESTS)
-                                                         : PermissionOf(watch.caller, key, watch.end);
+  Outcome permission = PermissionOf(watch.caller, key, watch.end);
   bool is_paused = false;
   if (permission.ok()) permission = parts_.self->host->AdmitWatch(id, watch, &is_paused);
   if (permission.ok()) permission = CheckClosedPrefixes(*parts_.state, watch, parts_.self->host);

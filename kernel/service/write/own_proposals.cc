@@ -17,8 +17,14 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kPublishAgainMs = 1000;
-constexpr size_t kLeasesPerTick = 10'000, kLeasesPerSlice = 1000;  // That have run out.
-constexpr size_t kLeasesLookedAtPerTick = 2000;
+constexpr size_t kLeasesPerTick = 10'000;  // That have run out.
+
+// Costs are in keys, as in the applier. A revocation costs this much and one more for each of its keys.
+constexpr size_t kLeaseCommandKeys = 4;
+// These limit the cost that is proposed and not yet applied. A follower learns of a commit and reports its progress later.
+constexpr size_t kLeaderWindowKeys = 4096, kFollowerWindowKeys = 4 * kLeaderWindowKeys;
+// A slow follower or store cannot push the rate below this, which is twice that of etcd (defaultLeaseRevokeRate).
+constexpr size_t kLeasesPerMsMin = 2;
 
 }  // namespace
 
@@ -69,42 +75,88 @@ bool OwnProposals::EndsLeases() const {
   return !parts_.damage->IsCorrupt() && !parts_.state->upkeep.HasAlarm(KW_ALARM_CORRUPT);
 }
 
+size_t OwnProposals::CountKeysAfter(uint64_t index) const {
+  if (batches_term_ != parts_.raft->term()) return 0;
+  size_t keys = 0;
+  for (auto at = batches_.rbegin(); at != batches_.rend() && at->index > index; ++at) keys += at->keys;
+  return keys;
+}
+
+size_t OwnProposals::GetFreeKeys() const {
+  return kLeaderWindowKeys - std::min(kLeaderWindowKeys, CountKeysAfter(parts_.raft->applied_index()));
+}
+
+bool OwnProposals::IsAnyMemberBehind() const {
+  return CountKeysAfter(parts_.availability->FindSlowestAppliedIndex()) >= kFollowerWindowKeys;
+}
+
+size_t OwnProposals::GetMinimumLeasesPerTick() const { return kLeasesPerMsMin * parts_.self->config.tick_ms; }
+
+void OwnProposals::ProposeBatch(std::string_view commands, size_t keys) {
+  if (commands.empty()) return;
+  parts_.proposals->ProposeAlone(commands);  // Never to another leader.
+  if (std::exchange(batches_term_, parts_.raft->term()) != parts_.raft->term()) {
+    batches_.clear();
+    batches_keys_ = 0;
+  }
+  batches_.push_back({parts_.raft->last_index(), keys});
+  batches_keys_ += keys;
+  for (; batches_keys_ - batches_.front().keys >= kFollowerWindowKeys; batches_.pop_front()) {
+    batches_keys_ -= batches_.front().keys;
+  }
+}
+
 void OwnProposals::ExpireLeases() {
-  expiries_left_ = kLeasesPerTick;
+  tick_ms_ = static_cast<int64_t>(parts_.self->now_ms());
+  expiries_left_ = std::max(kLeasesPerTick, GetMinimumLeasesPerTick());
+  expiries_done_ = 0;
   ExpireMoreLeases();
 }
 
-bool OwnProposals::ExpireMoreLeases() {
-  const size_t left = std::exchange(expiries_left_, 0);
-  if (left == 0 || !EndsLeases()) return false;
+void OwnProposals::ExpireMoreLeases() {
+  if (expiries_left_ != 0 && !EndsLeases()) expiries_left_ = 0;
+  if (expiries_left_ == 0) return;
+  const size_t free_keys = GetFreeKeys();
+  const size_t done_max = IsAnyMemberBehind() ? GetMinimumLeasesPerTick() : SIZE_MAX;
+  if (free_keys == 0 || expiries_done_ >= done_max) return;
   parts_.proposals->Flush();  // Grants that go into the log before this have to be expected.
-  std::string commands;
-  const int64_t now_ms = static_cast<int64_t>(parts_.self->now_ms());
-  const std::vector<int64_t> expired = parts_.state->leases->Expired(now_ms, kLeasesPerSlice);
+  LeaseTable& leases = *parts_.state->leases;
   // The leases of a migration's copy end when they end in its source.
-  const bool is_copy = !expired.empty() && parts_.state->users.FindRole(migration::kCopyRole) != nullptr;
-  for (int64_t lease : expired) {
+  const bool is_copy = parts_.state->users.FindRole(migration::kCopyRole) != nullptr;
+  std::string commands;
+  std::vector<std::string> attached;
+  size_t keys = 0;
+  for (; keys < free_keys && expiries_left_ != 0 && expiries_done_ < done_max; --expiries_left_, ++expiries_done_) {
+    const std::vector<int64_t> expired = leases.Expired(tick_ms_, 1);
+    if (expired.empty()) {
+      expiries_left_ = 0;
+      break;
+    }
+    const int64_t lease = expired.front();
+    attached.clear();
     if (is_copy && !migration::IsOwnLease(lease)) {
-      parts_.state->leases->Revive(lease, now_ms);
+      leases.Revive(lease, static_cast<int64_t>(parts_.self->now_ms()));
     } else {
       EncodeExpireProposal(parts_.raft->term(), lease, &commands);
+      leases.attached_keys().KeysFrom(lease, {}, kLeaderWindowKeys, &attached);
     }
+    keys += kLeaseCommandKeys + attached.size();
   }
-  parts_.proposals->ProposeAlone(commands);  // Never to another leader.
-  if (expired.size() == kLeasesPerSlice) expiries_left_ = left - kLeasesPerSlice;
-  return expiries_left_ != 0;
+  ProposeBatch(commands, keys);
 }
 
 void OwnProposals::CheckpointLeases() {
   if (!EndsLeases()) return;
+  size_t count = GetFreeKeys() / kLeaseCommandKeys;
+  if (IsAnyMemberBehind()) count = std::min(count, GetMinimumLeasesPerTick());
   parts_.proposals->Flush();  // As above.
   std::string commands;
-  const int64_t now_ms = static_cast<int64_t>(parts_.self->now_ms());
-  for (const auto& [lease, left_s] : parts_.state->leases->DueCheckpoints(
-           now_ms, parts_.self->config.steps.lease_checkpoint_s_min, kLeasesLookedAtPerTick)) {
+  const std::vector<LeaseTable::Left> due = parts_.state->leases->DueCheckpoints(
+      static_cast<int64_t>(parts_.self->now_ms()), parts_.self->config.steps.lease_checkpoint_s_min, count);
+  for (const auto& [lease, left_s] : due) {
     EncodeLeaseProposal({}, ProposalKind::kLeaseCheckpoint, lease, left_s, &commands);
   }
-  parts_.proposals->ProposeAlone(commands);  // Never to another leader.
+  ProposeBatch(commands, due.size() * kLeaseCommandKeys);
 }
 
 void OwnProposals::EnableInitialAuth() {
