@@ -184,7 +184,7 @@ class AuthenticationCall final : public ChainedCall {
     }
     uint64_t timeout_ns = evidence_.kind == KW_EVIDENCE_PASSWORD ? link().login_timeout_ns : kTokenTimeoutNs;
     if (may_bypass_directory()) timeout_ns = kRootBypassNs;
-    return link().runner->Ask(evidence_, timeout_ns, &identity_, completion);
+    return link().runner->Ask(evidence_, timeout_ns, FindLongSessionWriter(), &identity_, completion);
   }
 
   // Returns why a login plugin must not see this password, or NULL.
@@ -239,8 +239,14 @@ class AuthenticationCall final : public ChainedCall {
   }
 
   const kw_writer* FindLongSessionWriter() const {
-    const kw_client& client = *arguments_.maybe_client;
-    return client.size > offsetof(kw_client, long_session) ? client.long_session : nullptr;
+    const kw_client* const client = arguments_.maybe_client;
+    return client != nullptr && client->size > offsetof(kw_client, long_session) ? client->long_session
+                                                                                 : nullptr;
+  }
+
+  bool HasClientLeft() const {
+    const kw_writer* const writer = FindLongSessionWriter();
+    return writer != nullptr && writer->write(writer->self, {}) == KW_CANCELLED;
   }
 
   // The supplier of the TLS material need not find a name in a valid certificate, because another plugin may.
@@ -277,6 +283,7 @@ class AuthenticationCall final : public ChainedCall {
 
   // The authenticator could not decide. The reason may name internal hosts, so only the log gets it.
   bool TakeFailure() {
+    if (result_.code == KW_CANCELLED && HasClientLeft()) return true;
     const bool is_timeout = result_.code == KW_DEADLINE_EXCEEDED;
     if (is_timeout && may_bypass_directory()) return false;
     if (!is_login() && result_.code == KW_UNAVAILABLE && link().Has(KW_AUTH_EXTERNAL) &&

@@ -51,8 +51,11 @@ class ChainTest : public testing::Test, public Logger, public Clock {
     [[nodiscard]] std::string name() const { return {client.name, client.len}; }
 
     std::string session;
-    kw_writer session_writer = {&session, [](void* self, kw_slice bytes) -> int32_t {
-                                  static_cast<std::string*>(self)->append(ToView(bytes));
+    std::atomic<bool> is_left = false;
+    kw_writer session_writer = {this, [](void* context, kw_slice bytes) -> int32_t {
+                                  auto* const self = static_cast<Attempt*>(context);
+                                  if (bytes.len == 0) return self->is_left ? KW_CANCELLED : KW_OK;
+                                  self->session.append(ToView(bytes));
                                   return KW_OK;
                                 }};
     kw_client client = {.size = sizeof(kw_client), .long_session = &session_writer};
@@ -575,6 +578,35 @@ TEST_F(ChainTest, HungLoginsFailAtTheDeadlineAndFreeTheirSlots) {
   EXPECT_EQ(lines_.front(), "password|1||unavailable: no answer within 5000 ms|0|");
   EXPECT_NE(Use(LogIn("eve")), "");
   recovery->set_value();
+}
+
+TEST_F(ChainTest, LoginsWaitWhileThePluginsQueueMovesUnlessTheirClientsLeave) {
+  std::deque<std::promise<authentication::Question>> queued(4);
+  std::atomic<size_t> count = 0;
+  Add(kKnowsPasswords, [&](const kw_evidence&, kw_principal* out, kw_completion* completion) -> int32_t {
+    queued[count++].set_value({.completion = completion, .principal = out});
+    return KW_PENDING;
+  });
+  std::vector<authentication::Question> questions;
+  for (auto& question : queued) {
+    Begin(KW_EVIDENCE_PASSWORD, "alice", "secret");
+    questions.push_back(question.get_future().get());
+  }
+  attempts_[1].is_left = true;
+
+  for (size_t i = 0; i < 3; ++i) {
+    AdvanceClock(20 * kSecondNs);
+    const bool is_wanted = authentication::IsStillWanted(questions[i]);
+    EXPECT_EQ(is_wanted, i != 1);
+    questions[i].completion->done(questions[i].completion, is_wanted ? KW_OK : KW_CANCELLED, nullptr);
+    EXPECT_EQ(attempts_[i].Wait(), is_wanted ? KW_OK : KW_CANCELLED);
+  }
+  EXPECT_TRUE(lines_.empty());
+
+  AdvanceClock(30 * kSecondNs);  // The queue stands still.
+  EXPECT_EQ(attempts_[3].Wait(), KW_UNAVAILABLE);
+  EXPECT_FALSE(authentication::IsStillWanted(questions[3]));
+  kw_refuse(questions[3].completion, KW_CANCELLED, "skipped");
 }
 
 TEST_F(ChainTest, AnOldPluginThatNeverAnswersFailsItsLoginsButNotRoot) {

@@ -63,11 +63,19 @@ struct AuthenticatorRunner::Call : std::enable_shared_from_this<Call> {
     return KW_OK;
   }
   static int32_t WriteSession(void* context, kw_slice token) {
-    ProvenIdentity& identity = static_cast<Call*>(context)->identity;
+    auto* const self = static_cast<Call*>(context);
+    if (token.len == 0) return self->runner->NoteBegun(self) ? KW_OK : KW_CANCELLED;
+    ProvenIdentity& identity = self->identity;
     identity.is_session_too_long = token.len > sizeof(kw_credential::text) - identity.session.size();
     if (identity.is_session_too_long) return KW_RESOURCE_EXHAUSTED;
     identity.session.append(ToView(token));
     return KW_OK;
+  }
+
+  // The runner's mutex must be held.
+  bool IsWanted() const {
+    return maybe_caller != nullptr &&
+           (maybe_client == nullptr || maybe_client->write(maybe_client->self, {}) != KW_CANCELLED);
   }
 
   int32_t Authenticate() {
@@ -112,21 +120,25 @@ struct AuthenticatorRunner::Call : std::enable_shared_from_this<Call> {
   kw_completion completion = {.done = &AuthenticatorRunner::OnPluginDone, .ctx = this};
   kw_completion timer = {.done = &AuthenticatorRunner::OnTimer, .ctx = this};
   ProvenIdentity* out = nullptr;
+  const kw_writer* maybe_client = nullptr;  // It is valid while `maybe_caller` is set.
   uint64_t timeout_ns = 0, started_ns = 0;
 
   // The runner's mutex guards these.
   kw_completion* maybe_caller = nullptr;  // NULL once the caller has its answer.
   std::shared_ptr<Call> held_by_timer;
+  uint64_t begun_ns = 0;  // When the plugin took it from its own queue, or 0.
   bool is_on_thread = false, has_overdue_thread = false;
 };
 
-int32_t AuthenticatorRunner::Ask(const kw_evidence& evidence, uint64_t timeout_ns, ProvenIdentity* out,
+int32_t AuthenticatorRunner::Ask(const kw_evidence& evidence, uint64_t timeout_ns,
+                                 const kw_writer* maybe_client, ProvenIdentity* out,
                                  kw_completion* completion) {
   const auto call = std::make_shared<Call>(shared_from_this(), evidence);
   call->out = out;
+  call->maybe_client = maybe_client;
   call->maybe_caller = completion;
   call->timeout_ns = timeout_ns;
-  call->started_ns = maybe_clock_ == nullptr ? 0 : maybe_clock_->MonoNs();
+  call->started_ns = ReadClockNs();
   {
     const std::lock_guard lock(mutex_);
     if (is_stopped_) return KW_UNAVAILABLE;
@@ -158,12 +170,27 @@ void AuthenticatorRunner::OnTimer(kw_completion* timer, int32_t code, const kw_e
   auto* const call = static_cast<Call*>(timer->ctx);
   std::shared_ptr<Call> held;
   {
-    const std::lock_guard lock(call->runner->mutex_);
+    AuthenticatorRunner& runner = *call->runner;
+    const std::lock_guard lock(runner.mutex_);
+    const bool is_queued = call->begun_ns == 0 && call->evidence.kind == KW_EVIDENCE_PASSWORD;
+    const uint64_t progress_ns = is_queued ? runner.last_begun_ns_ : call->begun_ns;
+    const uint64_t now_ns = runner.ReadClockNs();
+    if (code == KW_OK && call->maybe_caller != nullptr && progress_ns != 0 &&
+        now_ns < progress_ns + call->timeout_ns) {
+      return runner.maybe_clock_->After(progress_ns + call->timeout_ns - now_ns, timer);
+    }
     held = std::move(call->held_by_timer);
   }
   if (code != KW_OK) return;
   const std::string text = absl::StrCat("no answer within ", call->timeout_ns / 1'000'000, " ms");
   call->runner->Abandon(call, KW_DEADLINE_EXCEEDED, text.c_str());
+}
+
+bool AuthenticatorRunner::NoteBegun(Call* call) {
+  const std::lock_guard lock(mutex_);
+  if (call->begun_ns == 0 && call->evidence.kind == KW_EVIDENCE_PASSWORD)
+    last_begun_ns_ = call->begun_ns = ReadClockNs();
+  return call->IsWanted();
 }
 
 void AuthenticatorRunner::Enqueue(Call* call) {
@@ -207,8 +234,9 @@ void AuthenticatorRunner::ServeQueue() {
       continue;
     }
     call->is_on_thread = true;
+    const bool is_wanted = call->IsWanted();
     lock.unlock();
-    CheckPassword(call.get());
+    is_wanted ? CheckPassword(call.get()) : Complete(call.get(), KW_CANCELLED, nullptr);
     lock.lock();
     call->is_on_thread = false;
     if (call->has_overdue_thread) --overdue_threads_;

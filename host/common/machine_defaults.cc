@@ -22,6 +22,7 @@ struct MachineDefaults {
   resources::Limits limits;
   std::vector<ConfigError> errors;
   uint64_t io_threads = 1;
+  uint64_t password_threads = 1;
   MemoryBudget memory;
 };
 
@@ -54,6 +55,11 @@ MachineDefaults DeriveMachineDefaults() {
   ReadLimitVariables(&defaults);
   // Client connections take about half of the CPU time. The core thread saturates before eight threads do.
   defaults.io_threads = static_cast<uint64_t>(std::clamp(defaults.limits.cpus / 2, 1.0, 8.0));
+  // With at most one thread for each whole CPU, the scheduler leaves the core thread about half of a CPU or more. Each thread
+  // also has a queue of up to 32 MiB.
+  const auto threads_by_memory = static_cast<double>(defaults.limits.memory_bytes >> 28);
+  defaults.password_threads =
+      static_cast<uint64_t>(std::clamp(std::min(defaults.limits.cpus, threads_by_memory), 1.0, 64.0));
   defaults.memory = DeriveMemoryBudget(defaults.limits.memory_bytes);
   return defaults;
 }
@@ -100,6 +106,8 @@ void ApplyMachineDefaults(Config* config, std::vector<ConfigError>* errors) {
       section.defaults["write_buffer"] = ShowMebibytes(defaults.memory.write_buffer_bytes);
       section.defaults["max_open_files"] = std::to_string(DeriveOpenTablesMax());
     }
+    if (IsSectionOf(section, "auth-password"))
+      section.defaults["threads"] = std::to_string(defaults.password_threads);
     if (!IsSectionOf(section, "api-etcd")) continue;
     section.defaults["io_threads"] = std::to_string(defaults.io_threads);
     section.defaults["client_buffer_bytes"] = ShowMebibytes(defaults.memory.client_buffer_bytes);
@@ -149,7 +157,8 @@ void ReportMachineDefaults(Logger* logger, MetricsRegistry* metrics) {
        {"client_buffer_bytes", ShowMebibytes(defaults.memory.client_buffer_bytes)},
        {"stream_memory_bytes", ShowMebibytes(defaults.memory.stream_memory_bytes)},
        {"max_response_bytes", ShowMebibytes(defaults.memory.max_response_bytes)},
-       {"handshake_slots", defaults.memory.handshake_slots}});
+       {"handshake_slots", defaults.memory.handshake_slots},
+       {"password_threads", defaults.password_threads}});
   metrics->AddCollector([limits = defaults.limits](MetricSink& sink) {
     sink.Gauge("keyway_cpu_limit_cores", "CPUs that this member could use at its start.", limits.cpus);
   });

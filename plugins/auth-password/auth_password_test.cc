@@ -268,7 +268,7 @@ TEST(AuthPassword, UnknownUserTakesAsLongAsAWrongPassword) {
 }
 
 TEST(AuthPassword, QueueIsBoundedAndEveryQuestionIsAnswered) {
-  std::deque<Call> calls(300);
+  std::deque<Call> calls(2048 + 150);
   std::deque<kw_credential> sealed(calls.size());
   size_t refused_count = 0;
   {
@@ -311,6 +311,57 @@ TEST(AuthPassword, WhoLogsInWaitsForNoFloodOfAnotherHost) {
   EXPECT_NE(left_over->maybe_evidence, &honest);
   queue.Take();
   EXPECT_EQ(queue.Take().maybe_evidence, &honest);
+}
+
+TEST(AuthPassword, AConnectionWaitsForNoFloodOfItsOwnHost) {
+  authentication::QuestionQueue queue(100);
+  const kw_evidence flood = {.address = Slice("10.0.0.1:1000")}, honest = {.address = Slice("10.0.0.1:2000")};
+  for (int i = 0; i < 200; ++i) EXPECT_EQ(queue.Add({.maybe_evidence = &flood}).has_value(), i >= 100);
+
+  EXPECT_EQ(queue.Add({.maybe_evidence = &honest}).value().maybe_evidence, &flood);
+
+  queue.Take();
+  EXPECT_EQ(queue.Take().maybe_evidence, &honest);
+  for (int i = 0; i < 98; ++i) EXPECT_EQ(queue.Take().maybe_evidence, &flood);
+  EXPECT_TRUE(queue.empty());
+}
+
+TEST(AuthPassword, LongPasswordsCannotFillTheMemory) {
+  authentication::QuestionQueue queue(100, 4000);
+  const std::string password(2000, 'x');
+  EXPECT_FALSE(queue.Add({.password = Slice(password)}).has_value());
+  EXPECT_FALSE(queue.Add({.password = Slice(password)}).has_value());
+  EXPECT_TRUE(queue.Add({.password = Slice(password)}).has_value());
+  queue.Take();
+  EXPECT_FALSE(queue.Add({.password = Slice(password)}).has_value());
+  EXPECT_FALSE(queue.Add({.password = Slice("short")}).has_value());
+}
+
+TEST(AuthPassword, LoginsWaitForMinutesAndOnlyThoseOfPresentClientsAreHashed) {
+  Member member;
+  const std::string sealed = member.Seal("secret");
+  const kw_evidence evidence = {.size = sizeof(kw_evidence),
+                                .kind = KW_EVIDENCE_PASSWORD,
+                                .primary = Slice("alice"),
+                                .secondary = Slice("secret"),
+                                .sealed = Slice(sealed)};
+  const kw_writer present = {nullptr, [](void*, kw_slice) -> int32_t { return KW_OK; }};
+  const kw_writer left = {nullptr, [](void*, kw_slice) -> int32_t { return KW_CANCELLED; }};
+  std::deque<Call> calls(2000);
+  std::deque<kw_principal> principals(calls.size());
+  bcrypt_rounds = 0;
+  is_bcrypt_held = true;
+  for (size_t i = 0; i < calls.size(); ++i) {
+    principals[i].size = sizeof(kw_principal);
+    principals[i].session = i % 100 == 0 ? &present : &left;
+    EXPECT_EQ(member.table->authenticate(member.plugin(), &evidence, &principals[i], &calls[i].completion), KW_PENDING);
+  }
+  Host::now_s += 120;
+  is_bcrypt_held = false;
+  is_bcrypt_held.notify_all();
+
+  for (size_t i = 0; i < calls.size(); ++i) EXPECT_EQ(calls[i].Wait(KW_PENDING), i % 100 == 0 ? KW_OK : KW_CANCELLED);
+  EXPECT_EQ(bcrypt_rounds, 20u << 4);
 }
 
 // ---- simple tokens

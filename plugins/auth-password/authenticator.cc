@@ -9,6 +9,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstring>
+#include <system_error>
 #include <utility>
 
 #include "jwt.h"
@@ -21,7 +22,7 @@ namespace keyway::auth_password {
 namespace {
 
 constexpr const char* kOverloaded =
-    "too many authentication requests are waiting. Retry later, or raise the auth-password option `threads`.";
+    "too many authentication requests are waiting. Retry later, or give the member more CPUs.";
 
 // The last authenticator of a chain counts and logs what it does not know. An earlier one passes it on.
 bool IsLastOfChain(const kw_evidence& evidence) {
@@ -82,14 +83,30 @@ int32_t Authenticator::Start(kw_error* error) {
     WarnIfWeak(*keys_);
   }
   is_running_ = true;
-  for (size_t i = 0; i < options_.threads; ++i) {
-    threads_.emplace_back([this] { AnswerQuestions(&passwords_); });
-  }
+  const auto hash = [this] { AnswerQuestions(&passwords_); };
+  bool has_threads = StartThread(hash);
   if (options_.has_jwt) {
-    threads_.emplace_back([this] { AnswerQuestions(&tokens_); });
-    threads_.emplace_back([this] { WatchKeys(); });
+    has_threads = has_threads && StartThread([this] { AnswerQuestions(&tokens_); }) && StartThread([this] { WatchKeys(); });
+  }
+  if (!has_threads) {
+    Stop();
+    return Fail(error, KW_RESOURCE_EXHAUSTED, "cannot start a thread. Raise the limit on processes or memory.");
+  }
+  for (size_t count = 1; count < options_.threads; ++count) {
+    if (StartThread(hash)) continue;
+    log_.Warn("password_threads_limited", {{"threads", uint64_t{count}}, {"wanted", uint64_t{options_.threads}}});
+    break;
   }
   return KW_OK;
+}
+
+bool Authenticator::StartThread(std::function<void()> run) {
+  try {
+    threads_.emplace_back(std::move(run));
+  } catch (const std::system_error&) {
+    return false;
+  }
+  return true;
 }
 
 void Authenticator::Stop() {
@@ -112,7 +129,6 @@ void Authenticator::Stop() {
 // ---- questions ------------------------------------------------------------------------------------
 
 int32_t Authenticator::Ask(Question question, Asked* asked) {
-  question.asked_ns = clock_.MonoNs();
   std::optional<Question> left_over;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
@@ -139,8 +155,8 @@ void Authenticator::AnswerQuestions(Asked* asked) {
 }
 
 void Authenticator::Answer(const Question& question) {
-  if (clock_.MonoNs() > question.asked_ns + kPatienceNs) {
-    Refuse(question.completion, KW_RESOURCE_EXHAUSTED, kOverloaded);
+  if (!authentication::IsStillWanted(question)) {
+    Refuse(question.completion, KW_CANCELLED, "the client has left");
     return;
   }
   const std::string_view password = View(question.password);

@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <condition_variable>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -40,16 +41,18 @@ class Authenticator {
   int32_t IssueToken(const kw_principal& principal, kw_slice token_key, kw_credential* out, kw_error* error);
 
  private:
-  static constexpr size_t kPasswordsMax = 128;
+  // At the default cost, a thread hashes this many in about two minutes. Each waiting login takes about 16 KiB.
+  static constexpr size_t kPasswordsPerThreadMax = 2048;
+  static constexpr size_t kPasswordBytesWaitingMax = 4 << 20;
   static constexpr size_t kTokensMax = 4096;
-  // Who asked has given up by then.
-  static constexpr uint64_t kPatienceNs = 5'000'000'000;
 
   struct Asked {
     QuestionQueue questions;
     std::condition_variable changed;  // There are some, or it stops.
   };
 
+  // Returns false if the system has no further thread.
+  bool StartThread(std::function<void()> run);
   int32_t Ask(Question question, Asked* asked);
   void AnswerQuestions(Asked* asked);
   void Answer(const Question& question);
@@ -75,7 +78,7 @@ class Authenticator {
   std::mutex mutex_;
   std::condition_variable stopping_;
   // Guarded by mutex_.
-  Asked passwords_{QuestionQueue(kPasswordsMax), {}};
+  Asked passwords_{QuestionQueue(kPasswordsPerThreadMax * options_.threads, kPasswordBytesWaitingMax), {}};
   Asked tokens_{QuestionQueue(kTokensMax), {}};  // JWT alone: a signature takes long to check, too.
   bool is_running_ = false;
   std::shared_ptr<const JwtKeys> keys_;  // NULL without JWT.

@@ -31,7 +31,8 @@ const kw_config_field kOptionFields[] = {
      "The bcrypt cost of new passwords. Each step doubles the time of a login. A stored hash with a cost "
      "above both "
      "18 and this value never matches."},
-    {"threads", "int(1..64)", "2", "Number of threads that hash passwords."},
+    {"threads", "int(1..64)", "2",
+     "Number of threads that hash passwords. The node derives the default from its CPU and memory limits."},
     {"poll_interval", "duration(100..60000)", "500ms",
      "Interval between checks of the key files. A changed file is loaded once two checks in a row agree."},
 };

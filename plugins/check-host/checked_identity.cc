@@ -31,7 +31,7 @@ struct NotingWriter {
 
   static int32_t Write(void* context, kw_slice bytes) {
     auto* const self = static_cast<NotingWriter*>(context);
-    self->is_used = true;
+    if (bytes.len != 0) self->is_used = true;  // An empty write only asks whether the client still waits.
     return self->maybe_inner->write(self->maybe_inner->self, bytes);
   }
 };

@@ -192,6 +192,10 @@ def go_tour():
 
 
 @functools.cache
+def go_reconnect():
+    return go_build("reconnect", "./reconnect", FAULT_LOAD_SOURCES)
+
+
 def go_fault_load():
     return go_build("fault-load", ".", FAULT_LOAD_SOURCES)
 

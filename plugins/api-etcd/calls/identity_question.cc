@@ -20,8 +20,10 @@ void IdentityQuestion::Prepare() {
   completion_.ctx = this;
   completion_.done = &IdentityQuestion::Done;
   client_.size = sizeof client_;
-  long_session_writer_ = {&long_session_, [](void* session, kw_slice bytes) -> int32_t {
-                            static_cast<std::string*>(session)->append(View(bytes));
+  long_session_writer_ = {this, [](void* context, kw_slice bytes) -> int32_t {
+                            auto* const self = static_cast<IdentityQuestion*>(context);
+                            if (bytes.len == 0) return self->is_left_ ? KW_CANCELLED : KW_OK;
+                            self->long_session_.append(View(bytes));
                             return KW_OK;
                           }};
   client_.long_session = &long_session_writer_;

@@ -4,6 +4,7 @@
 // authenticator has answered, whoever waits for that.
 #pragma once
 
+#include <atomic>
 #include <string>
 #include <string_view>
 
@@ -35,7 +36,10 @@ class IdentityQuestion final : public Posted {
   // The result may be `current`, the user's stored secret, if that belongs to the same password.
   void Seal(std::string password, std::string_view current);
   // The owner does not wait any more.
-  void Leave() { maybe_owner_ = nullptr; }
+  void Leave() {
+    maybe_owner_ = nullptr;
+    is_left_ = true;
+  }
 
   // The answer.
   Status status() const { return ToStatus(code_, 0, text_); }
@@ -66,6 +70,7 @@ class IdentityQuestion final : public Posted {
 
   IoThread* const io_;
   Owner* maybe_owner_;
+  std::atomic<bool> is_left_ = false;  // The host reads it on any thread, through `long_session_writer_`.
   std::string primary_, secondary_, address_;
   kw_reply* maybe_user_ = nullptr;
   kw_evidence evidence_ = {};

@@ -23,6 +23,11 @@ Status InvalidToken(std::string_view token, std::string_view reason) {
   return status;
 }
 
+Status MakeOverloadRetriable(Status status) {
+  if (status.code != KW_RESOURCE_EXHAUSTED && status.detail != KW_DETAIL_TOO_MANY_REQUESTS) return status;
+  return {KW_UNAVAILABLE, "cannot check the credentials now: " + (status.text.empty() ? "too many requests" : status.text)};
+}
+
 TokenUserPtr KnownTokens::Find(std::string_view token, uint64_t now_ns, uint64_t generation) const {
   for (const TokenUserPtr& user : users_) {
     if (user == nullptr || user->token != token) continue;
@@ -74,7 +79,7 @@ void TokenQuestion::OnCallDone(Call* call) {
   if (call->code != KW_OK || call->reply->auth == nullptr) {
     // What this member knew has to do if the cluster cannot be asked.
     if (is_of_cluster_ && call->detail != KW_DETAIL_IMPAIRED) return Refuse();
-    return stream_->OnTokenJudged(nullptr, call->status());
+    return stream_->OnTokenJudged(nullptr, MakeOverloadRetriable(call->status()));
   }
   maybe_question_ = new IdentityQuestion(stream_->io(), this);
   maybe_question_->Authenticate(
@@ -94,7 +99,7 @@ void TokenQuestion::OnIdentity(const IdentityQuestion& question) {
     return stream_->OnTokenJudged(nullptr, InvalidToken(token_, question.public_reason()));
   }
   if (status.code != KW_UNAUTHENTICATED && status.code != KW_UNIMPLEMENTED) {
-    return stream_->OnTokenJudged(nullptr, status);
+    return stream_->OnTokenJudged(nullptr, MakeOverloadRetriable(status));
   }
   if (is_of_cluster_) return Refuse();
   AskKernel(0);

@@ -83,5 +83,8 @@ class TokenQuestion final : public CallOwner, public IdentityQuestion::Owner {
 
 // Returns etcd's error for an invalid token. The reason is appended unless the token came from a login.
 Status InvalidToken(std::string_view token, std::string_view reason);
+// Turns a refusal of credentials for overload into Unavailable, and returns any other status unchanged. Clients show their
+// credentials whenever they reconnect, and give up their watches after any other code.
+Status MakeOverloadRetriable(Status status);
 
 }  // namespace keyway::api_etcd

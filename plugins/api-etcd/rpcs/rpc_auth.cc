@@ -20,6 +20,9 @@ namespace {
 
 namespace pb = ::etcdserverpb;
 
+// Go's watch client repeats a refused login within 100 ms. Thousands of such clients would take the CPUs from the hashing.
+constexpr uint64_t kOverloadDelayNs = 1'000'000'000;
+
 // Authenticate, UserAdd and UserChangePassword.
 class PasswordHandler final : public StreamHandler, public CallOwner, public IdentityQuestion::Owner {
  public:
@@ -39,7 +42,13 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
   void OnIdentity(const IdentityQuestion& question) override;
 
  private:
+  struct RefusalTimer : TimerWheel::Timer {
+    Stream* stream = nullptr;
+    Status status;
+  };
+
   Status Start(kw_slice message);
+  void FailLogin(Status status);
   Status StartChange(kw_slice message);
   kw_user_request* Ask(uint16_t kind, Rpc rpc);
   void AskWhetherItMay(std::string password);
@@ -60,6 +69,7 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
   uint64_t user_flags_ = 0;
   Call* maybe_call_ = nullptr;
   IdentityQuestion* maybe_question_ = nullptr;
+  RefusalTimer refusal_;
 };
 
 void PasswordHandler::OnMessage(kw_slice message) {
@@ -174,7 +184,7 @@ void PasswordHandler::OnCallDone(Call* call) {
   const bool lacks_quorum = (call->code == KW_UNAVAILABLE || call->code == KW_DEADLINE_EXCEEDED) &&
                             call->detail != KW_DETAIL_NOT_ADMITTED;
   if (allows_local_ && lacks_quorum && (call->request.flags & KW_REQ_SERIALIZABLE) == 0) return AskForSecret(true);
-  if (call->code != KW_OK) return stream_->Finish(call->status());
+  if (call->code != KW_OK) return rpc_ == Rpc::kAuthenticate ? FailLogin(call->status()) : stream_->Finish(call->status());
   if (rpc_ == Rpc::kUserAdd) return SendHeaderOnly<pb::AuthUserAddResponse>(stream_, *call->reply);
   if (rpc_ == Rpc::kUserChangePassword && call->request.kind == KW_REQ_USER_SECRET) {
     stored_secret_ = View(call->reply->auth->secret);
@@ -203,7 +213,7 @@ void PasswordHandler::OnIdentity(const IdentityQuestion& question) {
       if (!question.public_reason().empty()) status.text.append(": ").append(question.public_reason());
       break;
     case KW_RESOURCE_EXHAUSTED:
-      status = FromDetail(KW_DETAIL_TOO_MANY_REQUESTS);
+      if (rpc_ != Rpc::kAuthenticate) status = FromDetail(KW_DETAIL_TOO_MANY_REQUESTS);
       break;
     case KW_UNIMPLEMENTED:
       status.text =
@@ -216,8 +226,30 @@ void PasswordHandler::OnIdentity(const IdentityQuestion& question) {
     default:
       break;
   }
-  if (rpc_ == Rpc::kAuthenticate) stream_->TellLogin(question.primary(), status);
-  stream_->Finish(status);
+  if (rpc_ != Rpc::kAuthenticate) return stream_->Finish(status);
+  stream_->TellLogin(question.primary(), status);
+  FailLogin(std::move(status));
+}
+
+// etcd's Go client logs in whenever it reopens a stream. It gives up its watches unless a failure has the code Unavailable
+// and a text that is none of etcd's, because it converts those texts to errors without a code.
+void PasswordHandler::FailLogin(Status status) {
+  const bool is_transient = status.detail == KW_DETAIL_TIMEOUT || status.detail == KW_DETAIL_LEADER_CHANGED ||
+                            status.detail == KW_DETAIL_STOPPED;
+  if (is_transient && stream_->is_redirectable()) {
+    return stream_->Finish({KW_UNAVAILABLE, "cannot check the credentials now: " + status.text});
+  }
+  refusal_.status = MakeOverloadRetriable(status);
+  // A client with a deadline gets the reason before that.
+  const uint64_t due_ns = stream_->io()->now_ns() + kOverloadDelayNs;
+  const bool has_time = stream_->deadline_ns() == 0 || due_ns + kOverloadDelayNs < stream_->deadline_ns();
+  if (refusal_.status.code == status.code || !has_time) return stream_->Finish(refusal_.status);
+  refusal_.stream = stream_;
+  refusal_.fire = [](TimerWheel::Timer* fired) {
+    auto* const refusal = static_cast<RefusalTimer*>(fired);
+    refusal->stream->Finish(refusal->status);
+  };
+  stream_->io()->timers().Set(&refusal_, due_ns);
 }
 
 void PasswordHandler::SendToken(const IdentityQuestion& question) {
@@ -258,6 +290,7 @@ Status PasswordHandler::IssueToken(const IdentityQuestion& question, std::string
 }
 
 void PasswordHandler::Stop() {
+  if (refusal_.is_set()) stream_->io()->timers().Clear(&refusal_);
   if (maybe_call_ != nullptr) stream_->session()->account().Leave(std::exchange(maybe_call_, nullptr));
   if (maybe_question_ != nullptr) std::exchange(maybe_question_, nullptr)->Leave();
 }

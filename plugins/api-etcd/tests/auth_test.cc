@@ -106,6 +106,27 @@ TEST_F(AuthTest, AuthenticateGivesATokenForThePassword) {
   EXPECT_EQ(Ask("Authenticate", request), "9 etcdserver: authentication is not enabled");
 }
 
+// Go's client ends its watches after another code, and after any of etcd's own texts.
+TEST_F(AuthTest, ATransientFailureOfALoginOrATokenIsOneThatClientsRetry) {
+  const auto log_in = [this](const Headers& headers) {
+    const int status = client_.Unary(Path("Authenticate"), pb::AuthenticateRequest(),
+                                     static_cast<pb::AuthenticateResponse*>(nullptr), headers);
+    return std::to_string(status) + " " + client_.last_message;
+  };
+  const std::string retry = "14 cannot check the credentials now: ";
+  const Headers go = {{"client-api-version", "3.7"}, {"grpc-timeout", "1900m"}};
+  users_.is_overloaded = true;
+  EXPECT_EQ(log_in({}), retry + "the queue is full");
+  EXPECT_EQ(Read({{"token", "alice@7@key"}}), retry + "the queue is full");
+
+  users_.secret_failure = KW_DETAIL_TOO_MANY_REQUESTS;
+  EXPECT_EQ(log_in(go), retry + "etcdserver: too many requests");
+  EXPECT_EQ(Read({{"token", "alice@7@key"}}), retry + "etcdserver: too many requests");
+  users_.secret_failure = KW_DETAIL_TIMEOUT;
+  EXPECT_EQ(log_in(go), retry + "etcdserver: request timed out");
+  EXPECT_EQ(log_in({}), "14 etcdserver: request timed out");
+}
+
 TEST_F(AuthTest, PasswordsAreSealedBeforeTheKernelSeesThem) {
   pb::AuthUserAddRequest add;
   add.set_name("alice");

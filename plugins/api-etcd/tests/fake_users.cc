@@ -40,6 +40,7 @@ uint32_t FakeUsers::Fill(const kw_request& request, kw_reply* reply) {
     if (user.name.len == 0 && request.kind == KW_REQ_USER_ADD) return KW_DETAIL_USER_EMPTY;
   }
   if (request.kind == KW_REQ_USER_GET && !may_see_users) return KW_DETAIL_PERMISSION_DENIED;
+  if (request.kind == KW_REQ_USER_SECRET && secret_failure != 0) return secret_failure;
   info_ = {};
   info_.size = sizeof info_;
   info_.is_enabled = is_enabled && (is_known_locally || !is_local) ? 1 : 0;
@@ -58,6 +59,7 @@ uint32_t FakeUsers::Fill(const kw_request& request, kw_reply* reply) {
 }
 
 int32_t FakeUsers::Authenticate(const kw_evidence& evidence, kw_principal* out, kw_completion* completion) {
+  if (is_overloaded) return Refuse(completion, KW_RESOURCE_EXHAUSTED, "the queue is full");
   std::string name = ToText(evidence.primary);
   if (evidence.kind == KW_EVIDENCE_PASSWORD) {
     if (ToText(evidence.sealed) != "sealed:" + ToText(evidence.secondary)) {

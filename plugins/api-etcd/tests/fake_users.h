@@ -21,6 +21,8 @@ class FakeUsers {
   // What a member that lags says to a question without a leader.
   bool is_known_locally = true;
   bool may_see_users = true;  // Who asks.
+  uint32_t secret_failure = 0;  // The detail with which a request for a secret fails.
+  bool is_overloaded = false;   // The authenticator's queue is full.
   uint64_t revision = 1;
   std::string secret = "sealed:password";  // Of every user.
   std::string token_key = "key";

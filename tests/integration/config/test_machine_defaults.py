@@ -56,6 +56,15 @@ def test_the_defaults_follow_the_limits(tmp_path, cpus, memory, sizes):
     assert f"io_threads = {sizes[0]}  # default" in done.stdout
 
 
+@pytest.mark.parametrize(
+    ("cpus", "memory", "threads"),
+    [("0.5", "4GiB", 1), ("3.9", "4GiB", 3), ("16", "1GiB", 4), ("384", "4TiB", 64)],
+)
+def test_the_hashing_threads_follow_the_limits(tmp_path, cpus, memory, threads):
+    done = check_config(tmp_path, cpus, memory, MINIMAL + '[[auth]]\nplugin = "auth-password"\n')
+    assert tomllib.loads(done.stdout)["auth"][0]["threads"] == threads, done.stderr
+
+
 def test_rocksdb_follows_the_memory_limit_unless_it_is_configured(tmp_path):
     def read_storage(memory, options=""):
         done = check_config(
