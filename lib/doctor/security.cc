@@ -7,6 +7,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "doctor/rules.h"
 #include "keyway/url.hpp"
@@ -41,29 +42,44 @@ std::string FormatTimeLeft(double seconds) {
   return (hours > 0 ? std::to_string(hours) + " h " : "") + std::to_string(minutes % 60) + " min";
 }
 
-// Returns the earliest expiry among the certificates whose renewal is due.
-std::optional<double> FindDueExpiry(const MemberView& member, double now_s) {
+struct DueCertificate {
+  double expiry_s = 0;
+  std::string
+      name;  // Such as " (CA CN=store-ca in peer_ca_file)". It is empty if the member names no certificate.
+
+  auto operator<=>(const DueCertificate&) const = default;
+};
+
+// Returns the first to expire of the certificates whose renewal is due.
+std::optional<DueCertificate> FindDueCertificate(const MemberView& member, double now_s) {
+  constexpr char kDue[] = "keyway_tls_due_certificate_expiry_timestamp_seconds";
   constexpr char kExpiry[] = "keyway_tls_certificate_expiry_timestamp_seconds";
-  std::optional<double> earliest;
+  std::vector<DueCertificate> due;
+  for (const std::string& name : member.metrics.ListLabels(kDue, "certificate")) {
+    const double expiry_s = member.Count(kDue, {"certificate", name});
+    if (expiry_s > 0) due.push_back({expiry_s, " (" + name + ")"});
+  }
+  if (!due.empty()) return std::ranges::min(due);
   for (const std::string& port : member.metrics.ListLabels(kExpiry, "port")) {
     const double expiry_s = member.Count(kExpiry, {"port", port});
     const double due_s =
         member.metrics.Sum("keyway_tls_certificate_renewal_due_timestamp_seconds", {"port", port})
             .value_or(expiry_s - kCertificateNoticeSecondsMax);
-    if (expiry_s > 0 && due_s <= now_s) earliest = std::min(earliest.value_or(expiry_s), expiry_s);
+    if (expiry_s > 0 && due_s <= now_s) due.push_back({expiry_s, ""});
   }
-  return earliest;
+  return due.empty() ? std::nullopt : std::optional(std::ranges::min(due));
 }
 
 void CheckCertificates(const MemberView& member, Diagnosis* diagnosis) {
   const double now_s = static_cast<double>(std::time(nullptr));
-  if (const std::optional<double> expiry_s = FindDueExpiry(member, now_s)) {
-    diagnosis->Add(Cause::kCertificateExpiring, member.name(),
-                   *expiry_s < now_s
-                       ? "has a certificate that has expired"
-                       : "has a certificate that expires in " + FormatTimeLeft(*expiry_s - now_s),
-                   "Replace the certificate files named in [auth], or check their automatic renewal. No "
-                   "restart is needed");
+  if (const std::optional<DueCertificate> due = FindDueCertificate(member, now_s)) {
+    diagnosis->Add(
+        Cause::kCertificateExpiring, member.name(),
+        "has a certificate that " +
+            (due->expiry_s < now_s ? "has expired" : "expires in " + FormatTimeLeft(due->expiry_s - now_s)) +
+            due->name,
+        "Replace the certificate files named in [auth], or check their automatic renewal. No "
+        "restart is needed");
   }
   if (Earliest(member, "keyway_tls_crl_next_update_timestamp_seconds") < now_s) {
     diagnosis->Add(

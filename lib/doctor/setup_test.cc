@@ -95,6 +95,22 @@ TEST(Certificates, AreReportedOnlyOnceTheirRenewalIsDue) {
   EXPECT_TRUE(Has(diagnose(-1, 100'000), "expires in 1 day ->"));
 }
 
+TEST(Certificates, TheOneWhoseRenewalIsDueIsNamed) {
+  const auto format = [](const std::string& series, int64_t in_s) {
+    return "keyway_tls_" + series + " " + std::to_string(in_s == 0 ? 0 : std::time(nullptr) + in_s) + "\n";
+  };
+  Survey survey = ThreeMembers();
+  survey.members[0].metrics.AddText(
+      format(R"(certificate_expiry_timestamp_seconds{port="peer"})", 3600) +
+      format(R"(certificate_renewal_due_timestamp_seconds{port="peer"})", -1) +
+      format(R"(due_certificate_expiry_timestamp_seconds{port="peer",certificate="CN=a in peer_cert_file"})",
+             0) +
+      format(R"(due_certificate_expiry_timestamp_seconds{port="peer",certificate="CA CN=b in peer_ca_file"})",
+             900'000));
+  EXPECT_TRUE(
+      Has(TextOf(survey), "a has a certificate that expires in 10 days (CA CN=b in peer_ca_file) ->"));
+}
+
 TEST(EvenVoters, AJoiningLearnerNeedsNoFurtherChange) {
   Survey survey = ThreeMembers();
   survey.members[2].member.set_islearner(true);

@@ -456,6 +456,71 @@ TEST_F(AuthMtls, CertificateAndListThatRunOutWhileTheNodeRunsAreWarnedOfOnce) {
   EXPECT_EQ(host_.Metric("keyway_tls_files_rejected{client}"), 1u);
 }
 
+class ChainExpiry : public AuthMtls {
+ protected:
+  static constexpr long kDayS = 86400;
+
+  static Certificate::Form MakeCaForm(long days_left) {
+    return {.starts_s = -1000 * kDayS, .ends_s = days_left * kDayS, .is_authority = true};
+  }
+  static uint64_t ReadEnd(const Certificate& certificate) {
+    return static_cast<uint64_t>(tls::SecondsOf(X509_get0_notAfter(certificate.x509())));
+  }
+  void StartWith(const Certificate& leaf, const std::string& intermediates, const std::string& roots) {
+    Save("cert.pem", leaf.CertificatePem() + intermediates);
+    Save("key.pem", leaf.KeyPem());
+    Save("ca.pem", roots);
+    options_.erase("crl_file");
+    options_.erase("peer_crl_file");
+    ASSERT_EQ(Start(), KW_OK) << ErrorText();
+  }
+  uint64_t ReadExpiry(const std::string& port) {
+    return host_.Metric("keyway_tls_certificate_expiry_timestamp_seconds{" + port + "}");
+  }
+};
+
+TEST_F(ChainExpiry, ARootCountsUntilItIsRenewed) {
+  const Certificate root("root", nullptr, MakeCaForm(1)), leaf("leaf", &root, {.ends_s = 900 * kDayS});
+  StartWith(leaf, "", root.CertificatePem());
+  EXPECT_EQ(ReadExpiry("peer"), ReadEnd(root));
+  EXPECT_EQ(ReadExpiry("client"), ReadEnd(root));
+  EXPECT_EQ(host_.CountLines("ca.pem: CA CN=root: the certificate expires soon"), 2);
+
+  const CertificateFields fields = {.common_name = "root",
+                                    .not_after = std::time(nullptr) + 2000 * kDayS,
+                                    .extensions = {{NID_basic_constraints, "CA:TRUE"}}};
+  const BuiltCertificate renewed = BuildCertificate(fields, root.key());
+  Save("ca.pem", root.CertificatePem() + testing::ToPem([&](BIO* out) { PEM_write_bio_X509(out, renewed.certificate.get()); }));
+  ASSERT_TRUE(host_.WaitForLine("tls_material_loaded", 4));
+  EXPECT_EQ(ReadExpiry("peer"), ReadEnd(leaf));
+  EXPECT_EQ(host_.CountLines("expires soon"), 2);
+}
+
+TEST_F(ChainExpiry, AnIntermediateIsReportedLongBeforeAShortLivedLeaf) {
+  const Certificate root("root", nullptr, MakeCaForm(900)), issuer("issuer", &root, MakeCaForm(20));
+  const Certificate leaf("leaf", &issuer);
+  StartWith(leaf, issuer.CertificatePem(), root.CertificatePem());
+  EXPECT_EQ(ReadExpiry("peer"), ReadEnd(leaf));
+  EXPECT_EQ(host_.CountLines("cert.pem: CA CN=issuer: the certificate expires soon"), 2);
+}
+
+TEST_F(ChainExpiry, ThePresentedChainAndTheClientsCaCountIfTheCasDiffer) {
+  const Certificate root("root", nullptr, MakeCaForm(900)), issuer("issuer", &root, MakeCaForm(50));
+  const Certificate leaf("leaf", &issuer, {.ends_s = 100 * kDayS}), clients("clients", nullptr, MakeCaForm(40));
+  options_["peer_verification"] = "directional";
+  StartWith(leaf, issuer.CertificatePem(), clients.CertificatePem());
+  EXPECT_EQ(ReadExpiry("peer"), ReadEnd(issuer));
+  EXPECT_EQ(ReadExpiry("client"), ReadEnd(clients));
+}
+
+TEST_F(ChainExpiry, AShortLivedCaThatOutlastsTheLeafAndAnUnusedCaAreNotReported) {
+  const Certificate root("root", nullptr, {.starts_s = -kDayS, .ends_s = 7200}), leaf("leaf", &root);
+  const Certificate unused("unused", nullptr, MakeCaForm(-1));
+  StartWith(leaf, "", unused.CertificatePem() + root.CertificatePem());
+  EXPECT_EQ(ReadExpiry("client"), ReadEnd(leaf));
+  EXPECT_EQ(host_.CountLines("tls_material_warning"), 0);
+}
+
 TEST_F(AuthMtls, StartNamesOptionLineFileAndReason) {
   const auto expect = [&](std::map<std::string, std::string> change, const std::string& text) {
     const auto before = options_;

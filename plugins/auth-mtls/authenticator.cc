@@ -20,6 +20,8 @@ namespace {
 
 int64_t NowS(const Clock& clock) { return static_cast<int64_t>(clock.WallNs() / 1'000'000'000); }
 
+uint64_t ToGaugeValue(int64_t time_s) { return static_cast<uint64_t>(std::max<int64_t>(time_s, 0)); }
+
 // Returns a hash of the issuer and the serial number of each revoked certificate. The hashes do not depend on the order
 // or the dates of the CRLs, so members that refuse the same certificates have the same set.
 std::set<uint64_t> HashRevocations(const Material& material) {
@@ -174,10 +176,10 @@ int32_t Authenticator::StartPort(Port* port, const char* name, const Files& file
   port->files = &files;
   const LogField label("port", name);
   port->expiry = Gauge(host_, "keyway_tls_certificate_expiry_timestamp_seconds",
-                       "Expiry of this node's certificate, in Unix time.", {label});
+                       "Earliest expiry among this node's certificate and the CAs that the port depends on, in Unix time.", {label});
   port->renewal_due =
       Gauge(host_, "keyway_tls_certificate_renewal_due_timestamp_seconds",
-            "Unix time at which this node's certificate has a sixth of its lifetime left, or 30 days if that is less.",
+            "Earliest Unix time at which this node's certificate or one of its CAs has a sixth of its lifetime left, or 30 days if that is less.",
             {label});
   port->lists_due =
       Gauge(host_, "keyway_tls_crl_next_update_timestamp_seconds",
@@ -209,8 +211,8 @@ int32_t Authenticator::StartPort(Port* port, const char* name, const Files& file
 }
 
 void Authenticator::Publish(Port* port, std::shared_ptr<Material> material) {
-  port->expiry.Set(static_cast<uint64_t>(std::max<int64_t>(material->expires_s, 0)));
-  port->renewal_due.Set(static_cast<uint64_t>(std::max<int64_t>(material->renewal_due_s, 0)));
+  port->expiry.Set(ToGaugeValue(material->expiries.FindEarliestTime()));
+  port->renewal_due.Set(ToGaugeValue(material->expiries.FindEarliestRenewalTime()));
   port->lists_due.Set(static_cast<uint64_t>(material->lists_due_s));
   const std::set<uint64_t> revocations = HashRevocations(*material);
   uint32_t hash = 0;  // Every metrics format prints 32 bits exactly.
@@ -225,13 +227,26 @@ void Authenticator::Publish(Port* port, std::shared_ptr<Material> material) {
   log_.Info("tls_material_loaded", {{"port", port->name},
                                     {"generation", material->generation},
                                     {"certificate", material->description},
-                                    {"expires_s", material->expires_s}});
+                                    {"expires_s", material->expiries.FindEarliestTime()}});
   port->current = std::move(material);
 }
 
 // Also of what has become true since the files were read: a certificate runs out while the node is running.
 void Authenticator::Warn(Port* port, const Material& material) {
-  std::vector<std::string> warnings = WarningsOf(*port->files, material, NowS(clock_));
+  const int64_t now_s = NowS(clock_);
+  const Expiry* const due = material.expiries.FindDue(now_s);
+  if (std::string name = due == nullptr ? "" : due->DescribeCertificate(); name != port->due_name) {
+    port->due_expiry.Set(0);
+    port->due_name = std::move(name);
+    if (due != nullptr) {
+      port->due_expiry =
+          Gauge(host_, "keyway_tls_due_certificate_expiry_timestamp_seconds",
+                "Expiry of the named certificate while its renewal is due, in Unix time; 0 after the renewal.",
+                {LogField("port", port->name), LogField("certificate", port->due_name)});
+    }
+  }
+  if (due != nullptr) port->due_expiry.Set(ToGaugeValue(due->time_s));
+  std::vector<std::string> warnings = WarningsOf(*port->files, material, now_s);
   for (const std::string& warning : warnings) {
     if (std::find(port->warnings.begin(), port->warnings.end(), warning) != port->warnings.end()) continue;
     log_.Warn("tls_material_warning", {{"port", port->name}, {"warning", warning}});

@@ -56,6 +56,8 @@ class Authenticator {
     std::map<std::string, Verdict> verdicts;  // Of the thread: of the current material, by digest.
     uint64_t verdict_generation = 0;
     Gauge expiry, renewal_due, lists_due, is_rejected, revoked_count, revoked_hash;
+    std::string due_name;  // Of the thread: the certificate whose renewal is due, or empty.
+    Gauge due_expiry;      // Its label is `due_name`.
     Counter reloads, reload_failures;
     std::array<Counter, tls::kRefusalCount> refusals;
   };

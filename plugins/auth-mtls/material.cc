@@ -4,7 +4,6 @@
 #include "material.h"
 
 #include <sys/stat.h>
-#include <time.h>
 
 #include <algorithm>
 #include <utility>
@@ -45,8 +44,7 @@ bool ComesFrom(X509_CRL* list, const Material& material, const std::string& own_
   tls::ForEachCertificate(Slice(own_chain), [&](tls::X509Ptr link) {
     is_signed = is_signed || has_signed(link.get());
     for (const auto& [digest, root] : material.roots) {
-      is_trusted = is_trusted || (is_signed && X509_check_issued(root.get(), link.get()) == X509_V_OK &&
-                                  X509_verify(link.get(), X509_get0_pubkey(root.get())) == 1);
+      is_trusted = is_trusted || (is_signed && tls::HasSigned(root.get(), link.get()));
     }
     return true;
   });
@@ -86,7 +84,7 @@ bool ReadLists(const Files& files, const PemSet& pem, Material* out, Fault* faul
       char issuer[128];
       out->stray_lists.emplace_back(X509_NAME_oneline(X509_CRL_get_issuer(next), issuer, sizeof issuer));
     }
-    const int64_t due_s = SecondsOf(X509_CRL_get0_nextUpdate(next));
+    const int64_t due_s = tls::SecondsOf(X509_CRL_get0_nextUpdate(next));
     if (due_s != 0 && (out->lists_due_s == 0 || due_s < out->lists_due_s)) out->lists_due_s = due_s;
   }
   ERR_clear_error();
@@ -104,24 +102,10 @@ bool ReadLists(const Files& files, const PemSet& pem, Material* out, Fault* faul
 
 // Why the other members would not accept the node's own certificate, if they had the same roots and lists; empty: they
 // would. Taken over everywhere, such a set would part all members. One that is revoked is right: the others see to it.
-std::string WhyOthersRefuse(X509* leaf, const std::string& chain_pem, X509_STORE* store) {
-  using Certificates =
-      std::unique_ptr<STACK_OF(X509),
-                      decltype([](STACK_OF(X509) * stack) { sk_X509_pop_free(stack, X509_free); })>;
-  const Certificates chain(sk_X509_new_null());
-  tls::ForEachCertificate(Slice(chain_pem),
-                          [&](tls::X509Ptr next) { return sk_X509_push(chain.get(), next.release()) > 0; });
-  const std::unique_ptr<X509_STORE_CTX, tls::Deleter<X509_STORE_CTX_free>> context(X509_STORE_CTX_new());
-  if (context == nullptr || X509_STORE_CTX_init(context.get(), store, leaf, chain.get()) != 1) {
-    return tls::LastError();
-  }
-  X509_STORE_CTX_set_flags(context.get(), X509_V_FLAG_NO_CHECK_TIME);  // That is warned of.
-  X509_STORE_CTX_set_verify_cb(context.get(), &tls::VerifyCallback);
-  if (X509_verify_cert(context.get()) == 1) return "";
-  const int code = X509_STORE_CTX_get_error(context.get());
-  if (code == X509_V_ERR_CERT_REVOKED) return "";
+std::string WhyOthersRefuse(const tls::Verification& verified, X509* leaf) {
+  if (verified.is_valid() || verified.error == X509_V_ERR_CERT_REVOKED) return "";
   return "members that trust the same CAs would refuse this node's own " + tls::Describe(leaf) + ": " +
-         X509_verify_cert_error_string(code);
+         verified.Explain(leaf);
 }
 
 // Returns whether the system's OpenSSL policy rejects the key of `leaf`, so that no listener could use it.
@@ -193,39 +177,43 @@ std::string FirstCertificateOf(const std::string& pem) {
   return end == std::string::npos ? "" : pem.substr(begin, end + kEnd.size() - begin) + "\n";
 }
 
+// Judges one of the node's own chains against the port's CAs, and records when it expires.
+void AddOwnChain(const Files& files, const File& file, const std::string& pem, Material* out) {
+  const std::vector<tls::X509Ptr> presented = tls::ReadCertificates(Slice(pem));
+  X509* const leaf = presented.front().get();
+  tls::Verification verified;
+  if (out->store != nullptr) {  // The dates are ignored here, because they only cause warnings.
+    verified = tls::VerifyChain(out->store.get(), leaf, presented, {.security_level = tls::ReadSystemSecurityLevel()},
+                                tls::ChainChoice::kLastToExpire);
+    if (files.is_of_members && out->own_refusal.empty()) out->own_refusal = WhyOthersRefuse(verified, leaf);
+  }
+  out->expiries.AddChain(presented, file, verified.chain, files.roots);
+}
+
+// The clients' CA need not be the one of this node's certificate. No client can connect after the last one has expired.
+void AddClientCaExpiry(const Files& files, Material* out) {
+  const auto last = std::ranges::max_element(
+      out->roots, {}, [](const auto& root) { return tls::SecondsOf(X509_get0_notAfter(root.second.get())); });
+  out->expiries.AddCa(last->second.get(), files.roots, out->leaf.get());
+}
+
 bool FillMaterial(const Files& files, const PemSet& pem, Material* out, Fault* fault) {
   out->leaf = ReadKeyPair(files.chain, pem.chain, files.key, pem.key, fault);
   if (out->leaf == nullptr) return false;
-  out->expires_s = SecondsOf(X509_get0_notAfter(out->leaf.get()));
-  out->renewal_due_s = FindRenewalTime(SecondsOf(X509_get0_notBefore(out->leaf.get())), out->expires_s);
   out->description = tls::Describe(out->leaf.get());
-  tls::X509Ptr dial_leaf;
-  if (files.dial_chain.is_set()) {
-    dial_leaf = ReadKeyPair(files.dial_chain, pem.dial_chain, files.dial_key, pem.dial_key, fault);
-    if (dial_leaf == nullptr) return false;
-    const int64_t dial_expires_s = SecondsOf(X509_get0_notAfter(dial_leaf.get()));
-    out->expires_s = std::min(out->expires_s, dial_expires_s);
-    out->renewal_due_s = std::min(
-        out->renewal_due_s, FindRenewalTime(SecondsOf(X509_get0_notBefore(dial_leaf.get())), dial_expires_s));
+  const bool has_dial_chain = files.dial_chain.is_set();
+  if (has_dial_chain && ReadKeyPair(files.dial_chain, pem.dial_chain, files.dial_key, pem.dial_key, fault) == nullptr) {
+    return false;
   }
-  if (!files.has_roots()) return true;
-  if (!ReadTrust(files, pem, out, fault)) return false;
-  if (!files.is_of_members) return true;
-  out->own_refusal = WhyOthersRefuse(out->leaf.get(), pem.chain, out->store.get());
-  if (out->own_refusal.empty() && dial_leaf != nullptr) {
-    out->own_refusal = WhyOthersRefuse(dial_leaf.get(), pem.dial_chain, out->store.get());
-  }
+  if (files.has_roots() && !ReadTrust(files, pem, out, fault)) return false;
+  AddOwnChain(files, files.chain, pem.chain, out);
+  if (has_dial_chain) AddOwnChain(files, files.dial_chain, pem.dial_chain, out);
+  if (!files.is_of_members && files.roots.is_set()) AddClientCaExpiry(files, out);
   *fault = {files.roots, out->own_refusal};
   return out->own_refusal.empty() || !files.must_trust_itself;
 }
 
 }  // namespace
-
-int64_t SecondsOf(const ASN1_TIME* time) {
-  tm parts = {};
-  if (time == nullptr || ASN1_TIME_to_tm(time, &parts) != 1) return 0;
-  return static_cast<int64_t>(timegm(&parts));
-}
 
 std::vector<Fault> ReadPemSet(const Files& files, PemSet* out) {
   const std::pair<const File*, std::string*> all[] = {
@@ -263,24 +251,9 @@ std::string SharedRootOf(const Material& one, const Material& other) {
   return "";
 }
 
-int64_t FindRenewalTime(int64_t not_before_s, int64_t not_after_s) {
-  constexpr int64_t kNoticeSecondsMax = int64_t{30} * 86400;
-  return not_after_s - std::clamp<int64_t>((not_after_s - not_before_s) / 6, 0, kNoticeSecondsMax);
-}
-
 std::vector<std::string> WarningsOf(const Files& files, const Material& material, int64_t now_s) {
   std::vector<std::string> warnings;
-  if (material.expires_s <= now_s) {
-    const bool is_dial_leaf = SecondsOf(X509_get0_notAfter(material.leaf.get())) > now_s;
-    warnings.push_back((is_dial_leaf ? files.dial_chain : files.chain).Text() +
-                       ": the certificate has expired");
-  } else if (material.renewal_due_s <= now_s) {
-    const X509* const leaf = material.leaf.get();
-    const bool is_dial_leaf =
-        FindRenewalTime(SecondsOf(X509_get0_notBefore(leaf)), SecondsOf(X509_get0_notAfter(leaf))) > now_s;
-    warnings.push_back((is_dial_leaf ? files.dial_chain : files.chain).Text() +
-                       ": the certificate expires soon. Renew it, or check its automatic renewal");
-  }
+  if (const Expiry* const due = material.expiries.FindDue(now_s)) warnings.push_back(WarnOfExpiry(*due, now_s));
   if (!material.own_refusal.empty()) warnings.push_back(Fault{files.roots, material.own_refusal}.Text());
   if (material.lists_due_s != 0 && material.lists_due_s <= now_s) {
     warnings.push_back(

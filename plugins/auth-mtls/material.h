@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "expiry.h"
 #include "keyway/tls.hpp"
 #include "options.h"
 
@@ -33,9 +34,8 @@ struct Material {
   tls::X509Ptr leaf;
   std::string own_refusal;  // Why members with the same CAs would refuse this node. Empty if they would not.
   tls::StorePtr store;                   // Roots and lists; NULL without roots.
-  int64_t expires_s = 0;                 // Since 1970: the end of the leaf,
-  int64_t lists_due_s = 0;               // and the earliest next update of a list, 0 if none.
-  int64_t renewal_due_s = 0;             // The earliest FindRenewalTime() of the leaves.
+  Expiries expiries;
+  int64_t lists_due_s = 0;               // The earliest next update of a CRL, in seconds since 1970; 0 if there is none.
   std::string description;               // Of the leaf.
   std::vector<std::string> stray_lists;  // Who has issued the lists that none of the roots has signed.
 };
@@ -43,18 +43,11 @@ struct Material {
 // Checks that the set is whole and fits together. NULL: `*fault` says what does not.
 std::shared_ptr<Material> MakeMaterial(const Files& files, PemSet pem, Fault* fault);
 
-// Returns the time from which a certificate counts as expiring: the last sixth of its lifetime, and at most 30 days.
-// Automatic issuers renew after a half or two thirds of the lifetime, so that time is reached only if a renewal has failed.
-int64_t FindRenewalTime(int64_t not_before_s, int64_t not_after_s);
-
-// Returns the faults that do not prevent the use of the material: a leaf that expires soon or has expired, a stale CRL, or
+// Returns the faults that do not prevent the use of the material: a certificate that expires soon or has expired, a stale CRL, or
 // a key that every user can read.
 std::vector<std::string> WarningsOf(const Files& files, const Material& material, int64_t now_s);
 
 // An authority that both trust, described; empty if there is none.
 std::string SharedRootOf(const Material& one, const Material& other);
-
-// Seconds since 1970.
-int64_t SecondsOf(const ASN1_TIME* time);
 
 }  // namespace keyway::auth_mtls

@@ -51,8 +51,7 @@ const kw_config_field kOptionFields[] = {
     {"max_version", "enum(1.2|1.3)", "1.3", "Newest TLS version that is accepted."},
     {"ciphers", "string", "",
      "Allowed ciphers, by OpenSSL or IANA name, separated by colons. A TLS version for which none is named "
-     "keeps "
-     "OpenSSL's defaults."},
+     "keeps those of etcd's defaults that the system allows."},
     {"poll_interval", "duration(100..60000)", "500ms",
      "How often the files are checked for changes. A change is loaded once two checks find the same "
      "contents."},

@@ -4,6 +4,7 @@
 #include "verifier.h"
 
 #include <algorithm>
+#include <vector>
 
 #include "keyway/authenticator.h"
 #include "keyway/uri_san.hpp"
@@ -13,11 +14,6 @@ namespace keyway::auth_mtls {
 namespace {
 
 constexpr size_t kNameBytesMax = sizeof(kw_principal::name);
-
-using StackPtr =
-    std::unique_ptr<STACK_OF(X509),
-                    decltype([](STACK_OF(X509) * stack) { sk_X509_pop_free(stack, X509_free); })>;
-using StoreContextPtr = std::unique_ptr<X509_STORE_CTX, tls::Deleter<X509_STORE_CTX_free>>;
 
 tls::X509Ptr TakeDer(std::string_view* der) {
   const auto* at = reinterpret_cast<const unsigned char*>(der->data());
@@ -79,20 +75,10 @@ bool NameOf(X509* leaf, const Policy& policy, std::string* name, std::string* wh
   return false;
 }
 
-// Returns why the extended key usages of the verified chain do not suffice, or an empty string. The transport's
-// handshake has checked the usage for the direction of a member's connection, which is not known here.
-std::string CheckUsages(STACK_OF(X509) * chain, const Policy& policy) {
-  bool can_dial = true, can_accept = true;
-  for (int i = 0; i < sk_X509_num(chain); ++i) {
-    can_dial = can_dial && tls::AllowsUsage(sk_X509_value(chain, i), XKU_SSL_CLIENT);
-    can_accept = can_accept && tls::AllowsUsage(sk_X509_value(chain, i), XKU_SSL_SERVER);
-  }
-  if (policy.is_peer && !policy.needs_both_usages && can_accept) return "";
-  if (!can_dial) return "the extended key usage does not allow clientAuth";
-  if (policy.needs_both_usages && !tls::AllowsUsage(sk_X509_value(chain, 0), XKU_SSL_SERVER)) {
-    return "the extended key usage does not allow serverAuth, and a member certificate needs both usages";
-  }
-  return "";
+// Returns the extended key usages, one of which the chain must allow. The transport's handshake has checked the usage for
+// the direction of a member's connection, which is not known here.
+uint32_t ChooseUsages(const Policy& policy) {
+  return policy.is_peer && !policy.needs_both_usages ? XKU_SSL_CLIENT | XKU_SSL_SERVER : XKU_SSL_CLIENT;
 }
 
 // Returns why the allow lists exclude the certificate, or an empty string.
@@ -101,7 +87,7 @@ std::string CheckAllowedNames(X509* leaf, const Policy& policy) {
     return policy.is_peer ? "the CN is not in peer_allowed_cns" : "the CN is not in allowed_cns";
   }
   const auto matches = [&](const std::string& name) {
-    return name.find("://") != std::string::npos ? tls::MatchesUri(leaf, name) : tls::MatchesHost(leaf, name);
+    return name.find("://") != std::string::npos ? tls::MatchesUri(leaf, name) : tls::IsFor(leaf, name);
   };
   if (policy.allowed_hostnames.empty() || std::ranges::any_of(policy.allowed_hostnames, matches)) return "";
   return policy.is_peer ? "no SAN matches peer_allowed_hostnames" : "no SAN matches allowed_hostnames";
@@ -116,28 +102,25 @@ Verdict Judge(X509_STORE* store, std::string_view leaf_der, std::string_view cha
   if (leaf == nullptr || !leaf_der.empty()) {
     return Refuse(tls::Refusal::kBadCertificate, "the certificate cannot be decoded");
   }
-  const StackPtr chain(sk_X509_new_null());
-  while (!chain_der.empty() && sk_X509_num(chain.get()) < tls::kChainLengthMax) {
+  std::vector<tls::X509Ptr> chain;
+  while (!chain_der.empty() && chain.size() < tls::kChainLengthMax) {
     tls::X509Ptr next = TakeDer(&chain_der);
     if (next == nullptr) return Refuse(tls::Refusal::kBadCertificate, "the chain cannot be decoded");
-    sk_X509_push(chain.get(), next.release());
+    chain.push_back(std::move(next));
   }
   const std::string description = tls::Describe(leaf.get());
   if (store == nullptr)
     return Refuse(tls::Refusal::kUnknownAuthority, description + ": no CA certificates are configured");
-  const StoreContextPtr context(X509_STORE_CTX_new());
-  if (context == nullptr || X509_STORE_CTX_init(context.get(), store, leaf.get(), chain.get()) != 1) {
-    return Refuse(tls::Refusal::kOther, description + ": " + tls::LastError());
+  const tls::Verification verified = tls::VerifyChain(store, leaf.get(), chain, {.usages = ChooseUsages(policy)});
+  if (!verified.is_valid()) {
+    return Refuse(tls::RefusalOfVerify(verified.error), description + ": " + verified.Explain(leaf.get()));
   }
-  X509_STORE_CTX_set_flags(context.get(), X509_V_FLAG_NO_CHECK_TIME);
-  X509_STORE_CTX_set_verify_cb(context.get(), &tls::VerifyCallback);
-  if (X509_verify_cert(context.get()) != 1) {
-    const int code = X509_STORE_CTX_get_error(context.get());
-    return Refuse(tls::RefusalOfVerify(code), description + ": " + X509_verify_cert_error_string(code));
+  if (policy.needs_both_usages && !tls::AllowsUsage(leaf.get(), XKU_SSL_SERVER)) {
+    return Refuse(tls::Refusal::kBadCertificate,
+                  description +
+                      ": the extended key usage does not allow serverAuth, and a member certificate needs both usages");
   }
-  std::string why = CheckUsages(X509_STORE_CTX_get0_chain(context.get()), policy);
-  if (!why.empty()) return Refuse(tls::Refusal::kBadCertificate, description + ": " + why);
-  why = CheckAllowedNames(leaf.get(), policy);
+  std::string why = CheckAllowedNames(leaf.get(), policy);
   if (!why.empty()) return Refuse(tls::Refusal::kBadCertificate, description + ": " + why);
   Verdict verdict;
   if (!NameOf(leaf.get(), policy, &verdict.principal, &why)) {

@@ -15,7 +15,8 @@ endif()
 keyway_plugin(NAME transport-grpc
   SOURCES plugin.cc transport.cc grpc_runtime.cc io.cc dialer.cc inbound.cc server.cc stream.cc outbox.cc
           tls.cc url.cc wire.cc
-  LIBS keyway_transport ${KEYWAY_GRPCPP_LIBRARY} ${KEYWAY_GRPC_LIBRARY} ${KEYWAY_GPR_LIBRARY} ${abseil} OpenSSL::Crypto)
+  LIBS keyway_transport ${KEYWAY_GRPCPP_LIBRARY} ${KEYWAY_GRPC_LIBRARY} ${KEYWAY_GPR_LIBRARY} ${abseil} OpenSSL::SSL
+    OpenSSL::Crypto)
 
 # Newer versions of gRPC have replaced the calls that give a client its certificate.
 set(header ${KEYWAY_GRPCPP_INCLUDE_DIR}/grpc/credentials.h)

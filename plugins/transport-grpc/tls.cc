@@ -7,6 +7,7 @@
 
 #include <grpc/support/string_util.h>
 
+#include <ctime>
 #include <utility>
 
 #include "keyway/tls_role.hpp"
@@ -54,7 +55,7 @@ struct Verifier {
     PeerChain peer(text(request->peer_info.peer_cert), text(request->peer_info.peer_cert_full_chain));
     std::string refusal = CheckChain(*verifier->material, peer, true);
     if (refusal.empty() && !peer.IsFor(verifier->host) &&
-        !(verifier->allows_uri_names && tls::HasOnlyUriNames(peer.certificates.front().get()))) {
+        !(verifier->allows_uri_names && tls::IsIdentifiedByUri(peer.certificates.front().get()))) {
       refusal = "name_mismatch: the certificate is for " + peer.Names() + ", not for " + verifier->host;
     }
     if (refusal.empty() && !verifier->pin->Admit(&peer)) {
@@ -84,13 +85,12 @@ void SetIdentity(const Material& material, grpc_tls_credentials_options* options
 }  // namespace
 
 PeerChain::PeerChain(std::string_view leaf, std::string_view chain) {
-  constexpr size_t kCertificatesMax = 8;
   BioPtr bio = Memory(Slice(leaf));
   X509Ptr first(PEM_read_bio_X509(bio.get(), nullptr, nullptr, nullptr));
   if (first != nullptr) {
     certificates.push_back(std::move(first));
     bio = Memory(Slice(chain));
-    while (certificates.size() < kCertificatesMax) {
+    while (certificates.size() < tls::kChainLengthMax) {
       X509Ptr next(PEM_read_bio_X509(bio.get(), nullptr, nullptr, nullptr));
       if (next == nullptr) break;
       if (X509_cmp(next.get(), certificates.front().get()) != 0) certificates.push_back(std::move(next));
@@ -136,29 +136,14 @@ std::string CheckChain(const Material& material, const PeerChain& peer, bool is_
   if (material.store == nullptr) {
     return is_server ? "unknown_ca: no CA certificates are configured" : "";
   }
-  struct Context {
-    X509_STORE_CTX* context = X509_STORE_CTX_new();
-    STACK_OF(X509) * rest = sk_X509_new_null();
-    ~Context() {
-      X509_STORE_CTX_free(context);
-      sk_X509_free(rest);
-    }
-  } check;
-  for (size_t i = 1; i < peer.certificates.size(); ++i) sk_X509_push(check.rest, peer.certificates[i].get());
-  X509* leaf = peer.certificates.front().get();
-  if (X509_STORE_CTX_init(check.context, material.store.get(), leaf, check.rest) != 1) return LastError();
-  X509_STORE_CTX_set_default(check.context, is_server ? "ssl_server" : "ssl_client");
-  if (is_open) X509_STORE_CTX_set_flags(check.context, X509_V_FLAG_NO_CHECK_TIME);
-  X509_STORE_CTX_set_verify_cb(check.context, is_server ? &tls::VerifyCallbackFor<XKU_SSL_SERVER>
-                                                        : &tls::VerifyCallbackFor<XKU_SSL_CLIENT>);
-  const bool is_good = X509_verify_cert(check.context) == 1;
-  const int error = X509_STORE_CTX_get_error(check.context);
-  ERR_clear_error();
-  if (is_good) return "";
-  char subject[128] = "";
-  X509_NAME_oneline(X509_get_subject_name(leaf), subject, sizeof(subject));
-  return std::string(tls::Name(tls::RefusalOfVerify(error))) + ": " + X509_verify_cert_error_string(error) +
-         " (" + subject + ")";
+  static const int kSecurityLevel = tls::ReadSystemSecurityLevel();
+  tls::ChainRules rules = {.usages = static_cast<uint32_t>(is_server ? XKU_SSL_SERVER : XKU_SSL_CLIENT),
+                           .security_level = kSecurityLevel};
+  if (!is_open) rules.time_s = std::time(nullptr);
+  const tls::Verification verified =
+      tls::VerifyChain(material.store.get(), peer.certificates.front().get(), peer.certificates, rules);
+  if (verified.is_valid()) return "";
+  return std::string(tls::Name(tls::RefusalOfVerify(verified.error))) + ": " + verified.Explain();
 }
 
 bool CertificatePin::Admit(PeerChain* shown) {

@@ -38,7 +38,7 @@ struct Material {
 struct PeerChain {
   std::vector<tls::X509Ptr> certificates;  // The leaf first.
 
-  // From PEM; `chain` may or may not repeat the leaf. At most 8 are kept.
+  // From PEM; `chain` may or may not repeat the leaf. At most tls::kChainLengthMax are kept.
   PeerChain(std::string_view leaf, std::string_view chain);
   PeerChain() = default;
   PeerChain(PeerChain&&) = default;

@@ -11,5 +11,5 @@ endif()
 find_package(OpenSSL QUIET)
 if(OpenSSL_FOUND)
   keyway_test(NAME sdk_tool_helpers_test SOURCES base64_test.cc certificate_test.cc expect_host_test.cc spawn_test.cc
-    LIBS keyway_sdk OpenSSL::SSL OpenSSL::Crypto)
+    tls_test.cc LIBS keyway_sdk OpenSSL::SSL OpenSSL::Crypto)
 endif()

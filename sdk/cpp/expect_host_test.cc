@@ -18,7 +18,7 @@ bool AcceptsServer(const testing::Certificate& ca, const testing::Certificate& l
   SSL_CTX_use_PrivateKey(server_context.get(), leaf.key());
   const tls::ContextPtr client_context(SSL_CTX_new(TLS_client_method()));
   X509_STORE_add_cert(SSL_CTX_get_cert_store(client_context.get()), ca.x509());
-  SSL_CTX_set_verify(client_context.get(), SSL_VERIFY_PEER, &tls::VerifyCallbackFor<XKU_SSL_SERVER>);
+  tls::VerifyPeers(client_context.get(), /*is_required=*/true);
   const std::unique_ptr<SSL, decltype(&SSL_free)> server(SSL_new(server_context.get()), SSL_free);
   const std::unique_ptr<SSL, decltype(&SSL_free)> client(SSL_new(client_context.get()), SSL_free);
   BIO* server_end = nullptr;

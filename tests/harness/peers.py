@@ -201,6 +201,17 @@ def go_fault_load():
 
 
 @functools.cache
+def chains():
+    return go_build("chains", ".", paths.ROOT / "tests" / "compat" / "chains")
+
+
+@functools.cache
+def openssl_3_5():
+    """Returns the library folder of the OpenSSL release that Debian 13 has."""
+    return _conda_program("openssl-3.5", "openssl=3.5", "openssl").parents[1] / "lib"
+
+
+@functools.cache
 def informer():
     return go_build("informer", ".", INFORMER_SOURCES)
 

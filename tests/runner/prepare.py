@@ -18,11 +18,11 @@ CI_BUILDS: list[Provider] = [
     *(peers.etcd, peers.etcdctl, peers.etcdutl, peers.etcd_3_5, peers.etcd_3_5_16, peers.etcd_3_6),
     *(peers.etcdutl_3_6, peers.go_tour, peers.go_fault_load, peers.go_matrix, peers.differential),
     *(peers.old_go_client, peers.porcupine, peers.ldap_webhook, peers.kubernetes_storage_tests),
-    *(peers.informer, peers.go_reconnect),
+    *(peers.informer, peers.go_reconnect, peers.chains),
 ]
 CI_DOWNLOADS: list[Provider] = [
     *(peers.etcd_3_4, peers.node, peers.openid_provider, peers.kubernetes, peers.minio, peers.helm),
-    *(peers.opa, peers.compose, peers.slapd, peers.promtool),
+    *(peers.opa, peers.compose, peers.slapd, peers.promtool, peers.openssl_3_5),
     *(functools.partial(peers.libcurl, version) for version in peers.OLD_LIBCURLS.values()),
     *(functools.partial(rows.install_client, client) for client in rows.CI_CLIENTS),
 ]

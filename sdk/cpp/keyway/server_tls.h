@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "keyway/authenticator.h"
+#include "keyway/tls/default_ciphers.h"
 
 /* clang-format off */
 #define KW_OPENSSL_FUNCTIONS(F) \
@@ -27,9 +28,11 @@
   F(void *, OPENSSL_sk_value, (const void *, int)) \
   F(void *, PEM_read_bio_PrivateKey, (void *, void *, void *, const void *)) \
   F(void *, PEM_read_bio_X509, (void *, void *, void *, void *)) \
+  F(const char *, SSL_CIPHER_get_name, (const void *)) \
   F(long, SSL_CTX_ctrl, (void *, int, long, void *)) \
   F(void, SSL_CTX_free, (void *)) \
   F(void *, SSL_CTX_get_cert_store, (const void *)) \
+  F(void *, SSL_CTX_get_ciphers, (const void *)) \
   F(void *, SSL_CTX_new, (const void *)) \
   F(int, SSL_CTX_set_cipher_list, (void *, const char *)) \
   F(int, SSL_CTX_set_ciphersuites, (void *, const char *)) \
@@ -70,6 +73,7 @@ enum {
   KW_SSL_CTRL_CHAIN_CERT = 89,
   KW_SSL_CTRL_SET_MIN_PROTO_VERSION = 123,
   KW_SSL_CTRL_SET_MAX_PROTO_VERSION = 124,
+  KW_SSL_CTRL_GET_MIN_PROTO_VERSION = 130,
   KW_SSL_VERSION_1_2 = 0x303,
   KW_SSL_VERSION_1_3 = 0x304,
   KW_SSL_VERIFY_PEER = 1,
@@ -143,6 +147,18 @@ static inline int kw_openssl_use_key_(const kw_openssl *ssl, void *context, kw_s
   return is_ok;
 }
 
+/* Keeps only those of the system's TLS 1.2 ciphers that are enabled by default. */
+static inline void kw_openssl_use_default_ciphers_(const kw_openssl *ssl, void *context) {
+  char kept[512] = "";
+  const void *const allowed = ssl->p_SSL_CTX_get_ciphers(context);
+  for (int i = 0; i < ssl->p_OPENSSL_sk_num(allowed); ++i) {
+    const char *const name = ssl->p_SSL_CIPHER_get_name(ssl->p_OPENSSL_sk_value(allowed, i));
+    const size_t used = strlen(kept);
+    if (kw_is_default_cipher(name)) snprintf(kept + used, sizeof kept - used, "%s:", name);
+  }
+  if (ssl->p_SSL_CTX_set_cipher_list(context, kept) != 1) ssl->p_ERR_clear_error();
+}
+
 /* `list` mixes ciphers of TLS 1.2, by OpenSSL's or IANA's name, with suites of TLS 1.3. A group without a name keeps
  * its default. */
 static inline int kw_openssl_set_ciphers_(const kw_openssl *ssl, void *context, kw_slice list) {
@@ -175,8 +191,10 @@ static inline void *kw_openssl_new_context(const kw_openssl *ssl, const kw_tls *
   void *const context = ssl->p_SSL_CTX_new(ssl->p_TLS_server_method());
   if (context == NULL) return NULL;
   const int is_1_3 = material->min_version.len == 3 && memcmp(material->min_version.ptr, "1.3", 3) == 0;
-  ssl->p_SSL_CTX_ctrl(context, KW_SSL_CTRL_SET_MIN_PROTO_VERSION,
-                      is_1_3 ? KW_SSL_VERSION_1_3 : KW_SSL_VERSION_1_2, NULL);
+  const long version = is_1_3 ? KW_SSL_VERSION_1_3 : KW_SSL_VERSION_1_2;
+  if (ssl->p_SSL_CTX_ctrl(context, KW_SSL_CTRL_GET_MIN_PROTO_VERSION, 0, NULL) < version)
+    ssl->p_SSL_CTX_ctrl(context, KW_SSL_CTRL_SET_MIN_PROTO_VERSION, version, NULL);
+  kw_openssl_use_default_ciphers_(ssl, context);
   ssl->p_SSL_CTX_ctrl(context, KW_SSL_CTRL_MODE, KW_SSL_MODES, NULL);
   ssl->p_SSL_CTX_ctrl(context, KW_SSL_CTRL_SET_SESS_CACHE_MODE, 0, NULL);
   ssl->p_SSL_CTX_set_options(context, KW_SSL_OPTIONS);
@@ -216,7 +234,7 @@ static inline int kw_openssl_append_der_(const kw_openssl *ssl, const void *cert
 /* Fills `out`, which must be zero and stays so if the client has no certificate. Returns 0 if memory is short. */
 static inline int kw_openssl_read_certificates(const kw_openssl *ssl, const void *session,
                                                kw_peer_certificates *out) {
-  const int chain_length_max = 8;
+  const int chain_length_max = 100;
   void *const leaf = ssl->p_SSL_get1_peer_certificate(session);
   if (leaf == NULL) return 1;
   int is_ok = kw_openssl_append_der_(ssl, leaf, out);

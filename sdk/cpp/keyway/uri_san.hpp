@@ -21,35 +21,22 @@ inline bool HasOnlyUriNames(X509* certificate) {
   return has(GEN_URI) && !has(GEN_DNS) && !has(GEN_IPADD);
 }
 
-namespace detail {
+// A certificate of --peer-auto-tls has this SAN. Every member can issue one for any host, so its hosts prove nothing.
+inline constexpr std::string_view kAnyMemberUri = "urn:keyway:any-member";
 
-// Runs the context's own callback, which verifies the chain, but ignores a mismatch of the host for such a certificate.
-template <bool kComparesServerName>
-int VerifyAllowingUriNames(int is_ok, X509_STORE_CTX* context) {
-  if (HasOnlyUriNames(X509_STORE_CTX_get0_cert(context))) {
-    const int error = X509_STORE_CTX_get_error(context);
-    if (is_ok != 1 && (error == X509_V_ERR_HOSTNAME_MISMATCH || error == X509_V_ERR_IP_ADDRESS_MISMATCH)) {
-      X509_STORE_CTX_set_error(context, X509_V_OK);
-      return 1;
-    }
-  } else if (kComparesServerName) {
-    return VerifyWithServerName(is_ok, context);
-  }
-  const auto* const ssl =
-      static_cast<const SSL*>(X509_STORE_CTX_get_ex_data(context, SSL_get_ex_data_X509_STORE_CTX_idx()));
-  const auto verify = SSL_CTX_get_verify_callback(SSL_get_SSL_CTX(ssl));
-  return verify == nullptr ? is_ok : verify(is_ok, context);
+// Returns whether `peer_name_check = "off"` accepts the certificate of a dialed member, whatever its host is.
+inline bool IsIdentifiedByUri(X509* certificate) {
+  return HasOnlyUriNames(certificate) || MatchesUri(certificate, kAnyMemberUri);
 }
 
-}  // namespace detail
-
-// Call it after ExpectHost(). The dialing end then also accepts a certificate that has only URI SANs. A certificate for
-// another host is still refused.
+// Makes the dialing end accept a certificate that IsIdentifiedByUri(). Any other certificate must still be for the host of
+// ExpectHost().
 inline void AllowUriNames(SSL* ssl) {
-  const bool compares_server_name = SSL_get_verify_callback(ssl) == &VerifyWithServerName;
-  SSL_set_verify(
-      ssl, SSL_get_verify_mode(ssl),
-      compares_server_name ? &detail::VerifyAllowingUriNames<true> : &detail::VerifyAllowingUriNames<false>);
+  SSL_set_verify(ssl, SSL_get_verify_mode(ssl), [](int is_ok, X509_STORE_CTX* context) {
+    const int error = X509_STORE_CTX_get_error(context);
+    const bool is_mismatch = error == X509_V_ERR_HOSTNAME_MISMATCH || error == X509_V_ERR_IP_ADDRESS_MISMATCH;
+    return is_ok == 1 || (is_mismatch && IsIdentifiedByUri(X509_STORE_CTX_get0_cert(context))) ? 1 : 0;
+  });
 }
 
 }  // namespace keyway::tls

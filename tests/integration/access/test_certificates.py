@@ -232,6 +232,34 @@ def assert_replicates(nodes):
     assert nodes[-1].client.get(b"key").kvs[0].value == b"value"
 
 
+@pytest.mark.slow
+@both_transports
+def test_peers_connect_under_a_renewed_ca_beside_its_namesake(make_cluster, tmp_path, transport):
+    old, namesake = (pki.Authority(tmp_path / folder, "ca") for folder in ("old", "namesake"))
+    own = issue(old, "/CN=member", LOOPBACK, "authorityKeyIdentifier=keyid,issuer:always")
+    command = ["openssl", "x509", "-in", old.cert, "-key", old.directory / "ca-key.pem", "-set_serial", "7"]
+    bundle = tmp_path / "bundle.pem"
+    bundle.write_text(namesake.cert.read_text() + subprocess.check_output(command, text=True))
+
+    assert_replicates(start_pair(make_cluster, transport, [peer_options(old, own, peer_ca_file=bundle)] * 2))
+
+
+@pytest.mark.slow
+def test_doctor_names_a_ca_that_expires_before_the_certificate(make_cluster, tmp_path):
+    root = pki.Authority(tmp_path, "root")
+    issuer = issue(root, "/CN=issuer", "basicConstraints=CA:TRUE")
+    expiring = tmp_path / "expiring.pem"
+    command = ["openssl", "x509", "-in", issuer.cert, "-key", issuer.key, "-days", "-1", "-out", expiring]
+    subprocess.run(command, check=True, capture_output=True)
+    node = make_cluster(1, start=False, tls="0").one
+    options = peer_options(root, issue(issuer, "/CN=member", LOOPBACK), peer_ca_file=expiring)
+    configure(node, {"a": f"https://127.0.0.1:{node.peer_port}"}, auth=options).launch()
+
+    expected = "has a certificate that has expired (CA CN=issuer in peer_ca_file)"
+    command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "doctor"]
+    wait_until(expected, lambda: expected in subprocess.run(command, capture_output=True, text=True).stdout)
+
+
 @both_transports
 def test_peers_accept_other_key_usages_and_a_large_bundle(make_cluster, ca, tmp_path, transport):
     own = issue(

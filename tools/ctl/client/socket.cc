@@ -54,13 +54,15 @@ std::string UsePemFile(SSL_CTX* context, const std::string& path, bool (*use)(SS
   if (!error.empty()) return error;
   if (text.find("-----BEGIN ") == std::string::npos) return "the file is not in PEM format";
   ERR_clear_error();
-  if (!use(context, Slice(text))) return ERR_peek_error() == 0 ? "the file has another kind of PEM" : tls::LastError();
+  if (!use(context, Slice(text)))
+    return ERR_peek_error() == 0 ? "the file has another kind of PEM" : tls::LastError();
   ERR_clear_error();  // Reading to the end of a bundle leaves an error.
   return "";
 }
 
 bool TrustCertificates(SSL_CTX* context, kw_slice pem) {
-  STACK_OF(X509_INFO)* const items = PEM_X509_INFO_read_bio(tls::Memory(pem).get(), nullptr, nullptr, nullptr);
+  STACK_OF(X509_INFO)* const items =
+      PEM_X509_INFO_read_bio(tls::Memory(pem).get(), nullptr, nullptr, nullptr);
   bool has_certificate = false;
   for (int i = 0; i < sk_X509_INFO_num(items); ++i) {
     X509* const certificate = sk_X509_INFO_value(items, i)->x509;
@@ -80,16 +82,13 @@ bool UsePrivateKey(SSL_CTX* context, kw_slice pem) {
 // A bundled OpenSSL looks for CAs where the build machine has them, which may not be where this system has them.
 void TrustSystemRoots(SSL_CTX* context) {
   SSL_CTX_set_default_verify_paths(context);
-  if (::access(X509_get_default_cert_file(), R_OK) != 0) TrustCertificates(context, Slice(tls::SystemRoots()));
+  if (::access(X509_get_default_cert_file(), R_OK) != 0)
+    TrustCertificates(context, Slice(tls::SystemRoots()));
 }
 
 // What the flags name, in a context. Returns an error text.
 std::string UseFiles(SSL_CTX* context, const Flags& flags) {
-  if (!flags.skips_tls_verify) {
-    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, &tls::VerifyCallbackFor<XKU_SSL_SERVER>);
-  }
-  // Go trusts every certificate of the bundle, including an intermediate CA without its root.
-  X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
+  if (!flags.skips_tls_verify) tls::VerifyPeers(context, /*is_required=*/true);
   if (flags.ca_file.empty()) {
     if (!flags.skips_tls_verify) TrustSystemRoots(context);
   } else if (const std::string why = UsePemFile(context, flags.ca_file, &TrustCertificates); !why.empty()) {
@@ -172,8 +171,9 @@ std::unique_ptr<Socket> Socket::Open(const std::string& endpoint, const Flags& f
   const bool lacks_tls =
       socket->refusal_ == tls::Refusal::kNotTls || socket->refusal_ == tls::Refusal::kOther;
   if (is_connected && is_unix && lacks_tls) {
-    *why = "the TLS handshake failed. If the socket has no TLS, use unix:// without --cacert, --cert and --key, "
-           "or their variables";
+    *why =
+        "the TLS handshake failed. If the socket has no TLS, use unix:// without --cacert, --cert and --key, "
+        "or their variables";
   }
   if (maybe_refusal != nullptr) *maybe_refusal = socket->refusal_;
   return nullptr;
@@ -262,7 +262,7 @@ short Socket::EventsAfter(int result) const {
 bool Socket::StartTls(const Flags& flags, const std::string& server_name, const std::string& protocol,
                       Deadline deadline) {
   context_.reset(SSL_CTX_new(TLS_client_method()));
-  SSL_CTX_set_min_proto_version(context_.get(), TLS1_2_VERSION);
+  tls::ApplyDefaultProtocol(context_.get());
   SSL_CTX_set_mode(context_.get(), SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   why_ = UseFiles(context_.get(), flags);
   if (!why_.empty()) {

@@ -24,6 +24,7 @@ const CTRL_SET_SESS_CACHE_MODE: c_int = 44;
 const CTRL_CHAIN_CERT: c_int = 89;
 const CTRL_SET_MIN_PROTO_VERSION: c_int = 123;
 const CTRL_SET_MAX_PROTO_VERSION: c_int = 124;
+const CTRL_GET_MIN_PROTO_VERSION: c_int = 130;
 const VERSION_1_2: c_long = 0x303;
 const VERSION_1_3: c_long = 0x304;
 const VERIFY_PEER: c_int = 1;
@@ -33,7 +34,10 @@ const V_FLAG_PARTIAL_CHAIN: c_ulong = 0x80000;
 const MODES: c_long = 0x8 | 0x10;
 /// IGNORE_UNEXPECTED_EOF, NO_TICKET, NO_COMPRESSION, CIPHER_SERVER_PREFERENCE and NO_RENEGOTIATION.
 const OPTIONS: u64 = (1 << 7) | (1 << 14) | (1 << 17) | (1 << 22) | (1 << 30);
-const CHAIN_LENGTH_MAX: c_int = 8;
+const CHAIN_LENGTH_MAX: c_int = 100;
+/// With `ECDHE-ECDSA-` or `ECDHE-RSA-` before them, these are the TLS 1.2 ciphers of keyway/tls/default_ciphers.h.
+const DEFAULT_ALGORITHMS: [&str; 5] =
+    ["AES128-GCM-SHA256", "AES256-GCM-SHA384", "CHACHA20-POLY1305", "AES128-SHA", "AES256-SHA"];
 
 macro_rules! functions {
     ($($name:ident($($parameter:ty),*) $(-> $result:ty)?;)+) => {
@@ -63,9 +67,11 @@ functions! {
     OPENSSL_sk_value(Object, c_int) -> Object;
     PEM_read_bio_PrivateKey(Object, Object, Object, *const u8) -> Object;
     PEM_read_bio_X509(Object, Object, Object, Object) -> Object;
+    SSL_CIPHER_get_name(Object) -> *const c_char;
     SSL_CTX_ctrl(Object, c_int, c_long, Object) -> c_long;
     SSL_CTX_free(Object);
     SSL_CTX_get_cert_store(Object) -> Object;
+    SSL_CTX_get_ciphers(Object) -> Object;
     SSL_CTX_new(Object) -> Object;
     SSL_CTX_set_cipher_list(Object, *const c_char) -> c_int;
     SSL_CTX_set_ciphersuites(Object, *const c_char) -> c_int;
@@ -172,7 +178,9 @@ impl Context {
         // SAFETY: see new().
         unsafe {
             let version = if bytes(material.min_version) == b"1.3" { VERSION_1_3 } else { VERSION_1_2 };
-            (ssl.SSL_CTX_ctrl)(raw, CTRL_SET_MIN_PROTO_VERSION, version, null_mut());
+            let system_version = (ssl.SSL_CTX_ctrl)(raw, CTRL_GET_MIN_PROTO_VERSION, 0, null_mut());
+            (ssl.SSL_CTX_ctrl)(raw, CTRL_SET_MIN_PROTO_VERSION, version.max(system_version), null_mut());
+            self.use_default_ciphers();
             (ssl.SSL_CTX_ctrl)(raw, CTRL_MODE, MODES, null_mut());
             (ssl.SSL_CTX_ctrl)(raw, CTRL_SET_SESS_CACHE_MODE, 0, null_mut());
             (ssl.SSL_CTX_set_options)(raw, OPTIONS);
@@ -192,6 +200,26 @@ impl Context {
                     _ => (ssl.SSL_CTX_ctrl)(raw, CTRL_CHAIN_CERT, 1, certificate) == 1,
                 })
                 && self.use_key(material.key)
+        }
+    }
+
+    /// Keeps only those of the system's TLS 1.2 ciphers that are enabled by default.
+    fn use_default_ciphers(&self) {
+        let ssl = &*self.ssl;
+        let is_default = |name: &&str| {
+            let algorithm = name.strip_prefix("ECDHE-ECDSA-").or_else(|| name.strip_prefix("ECDHE-RSA-"));
+            algorithm.is_some_and(|algorithm| DEFAULT_ALGORITHMS.contains(&algorithm))
+        };
+        // SAFETY: the context exists, the names of ciphers are static, and OpenSSL copies the list.
+        unsafe {
+            let allowed = (ssl.SSL_CTX_get_ciphers)(self.raw);
+            let kept: Vec<&str> = (0..(ssl.OPENSSL_sk_num)(allowed))
+                .map(|index| (ssl.SSL_CIPHER_get_name)((ssl.OPENSSL_sk_value)(allowed, index)))
+                .filter_map(|name| CStr::from_ptr(name).to_str().ok())
+                .filter(is_default)
+                .collect();
+            (ssl.SSL_CTX_set_cipher_list)(self.raw, CString::new(kept.join(":")).unwrap_or_default().as_ptr());
+            (ssl.ERR_clear_error)();
         }
     }
 

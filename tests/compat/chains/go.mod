@@ -1,0 +1,3 @@
+module keyway/tests/compat/chains
+
+go 1.27.0
