@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from harness import auth, loadgen, paths, peers
+from harness import auth, loadgen, paths, peers, pki
 from harness.adoption import (
     LOGS_INFO,
     read_current_log,
@@ -26,6 +26,7 @@ from harness.console_api import send
 from harness.control_plane import on_keyway_by_itself  # noqa: F401
 from harness.ctl import ctl, make_connection_flags, run_keywayctl
 from harness.doctor import diagnose
+from harness.handmade import issue
 from harness.launcher import KEYWAY_ETCD
 
 RELEASES = [
@@ -181,8 +182,8 @@ def test_a_wrong_data_directory_does_not_become_an_empty_cluster(make_etcd):
     assert read_revision(cluster.one, b"key") == revision
 
 
-def run_check(node):
-    command = [KEYWAY_ETCD, *node.command()[1:], "--check-adoption"]
+def run_check(node, *flags):
+    command = [KEYWAY_ETCD, *node.command()[1:], *flags, "--check-adoption"]
     return subprocess.run(command, capture_output=True, text=True, cwd=node.directory, timeout=WAIT_S)
 
 
@@ -223,6 +224,29 @@ def test_the_check_and_the_adoption_find_the_same_obstacles(make_etcd):
     for node in cluster:
         start_keyway(node)
     put_key(b, b"on Keyway")
+
+
+@pytest.mark.slow
+def test_the_check_verifies_the_whole_chain_of_the_peer_certificate(make_etcd, tmp_path):
+    node, _ = make_etcd(2, tls="1")
+    root = pki.Authority(tmp_path, "root")
+    host = "subjectAltName=IP:127.0.0.1"
+
+    def check(issuer, *extensions, days=2):
+        """etcd keeps running on its own files, as it does on open connections."""
+        trusted, own = tmp_path / "trusted.pem", issue(issuer, "/CN=member", *extensions)
+        renew = ["openssl", "x509", "-in", root.cert, "-key", root.directory / "root-key.pem", "-out", trusted]
+        subprocess.run([*renew, "-days", str(days)], check=True, capture_output=True)
+        flags = [f"--peer-cert-file={own.cert}", f"--peer-key-file={own.key}", f"--peer-trusted-ca-file={trusted}"]
+        done = run_check(node, *flags, "--peer-crl-file=")
+        assert done.returncode == int("Obstacle" in done.stdout), done.stdout
+        return done.stdout
+
+    assert "No obstacle" in check(root, host, "authorityKeyIdentifier=keyid,issuer:always")
+    assert re.search("Obstacle: .* has expired .certificate CN=root", check(root, host, days=-1))
+    assert re.search("Obstacle: .* no trusted CA", check(pki.Authority(tmp_path / "other", "root"), host))
+    assert re.search("Obstacle: .* not allow clientAuth", check(root, host, "extendedKeyUsage=serverAuth"))
+    assert re.search("Obstacle: .* no SAN for 127.0.0.1", check(root, "subjectAltName=IP:127.0.0.2"))
 
 
 @pytest.mark.slow

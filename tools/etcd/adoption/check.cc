@@ -12,6 +12,7 @@
 #include "adoption/adoption.h"
 #include "adoption/member_flags.h"
 #include "adoption/obstacles.h"
+#include "adoption/peer_certificates.h"
 #include "adoption/running_members.h"
 #include "base_file.h"
 #include "layout/disk_files.h"
@@ -73,7 +74,7 @@ std::string CheckMember(const Settings& settings, const Outside& outside, const 
   if (!plan.certificates.empty()) {
     results->unchecked.emplace_back(
         "the plugins' options, because they name certificates that only a start generates");
-  } else if (const std::string faults = review(plan); !faults.empty()) {
+  } else if (const std::string faults = review(plan, &results->warnings); !faults.empty()) {
     results->obstacles.push_back(faults);
   }
   const StoreEstimate store = copy.EstimateStore();
@@ -125,6 +126,7 @@ int CheckAdoption(const Settings& settings, const Outside& outside, const DataDi
   results.Add(status);
   if (!status.ok()) return PrintResults(results, "");
   const std::string downtime = CheckMember(settings, outside, files, *copy, review, &results);
+  results.Add(CheckPeerCertificates(settings, copy->report()));
   CheckRunningMembers(settings, copy->report(), &results);
   return PrintResults(results, downtime);
 }
