@@ -9,20 +9,19 @@
 #include <string>
 #include <vector>
 
-#include "host/common/base_config.h"
 #include "flags.h"
+#include "host/common/base_config.h"
 #include "log_files.h"
 
 namespace keyway::etcd_flags {
 
-// A certificate that is made before the node starts, unless it is there.
+// A certificate that is issued before each start.
 struct SelfSigned {
   std::string folder;
   std::vector<std::string> hosts;
-  int64_t years = 1;
+  int64_t years = 0;  // 0: it never expires.
   bool is_for_members = false;
   std::string cluster_token = {};  // Members have one authority, made from it.
-  bool is_renewed = false;         // Replace a certificate that is still valid.
 };
 
 struct Member {

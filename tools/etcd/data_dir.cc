@@ -268,7 +268,8 @@ void DataDir::SaveForUndo(const Plan& plan) {
   undo_.Save(ConfigPath());
   if (!history_.is_initialized) undo_.Save(path_ + "/" + kTokenFile);
   for (const SelfSigned& certificate : plan.certificates) {
-    for (const char* name : {"", "/cert.pem", "/key.pem", "/ca.pem"}) undo_.Save(certificate.folder + name);
+    for (const char* name : {"", "/cert.pem", "/key.pem", "/ca.pem", "/ca-key.pem"})
+      undo_.Save(certificate.folder + name);
   }
 }
 
@@ -279,10 +280,7 @@ std::string DataDir::Prepare(const Plan& plan) {
   if (!history_.is_initialized) {  // These would tie a new member to the cluster of an earlier attempt.
     for (const char* name : {kTokenFile, "members-of-dns"}) fs::remove(path_ + "/" + name, ignored);
   }
-  const bool has_new_token =
-      !history_.last_start.token.empty() && history_.last_start.token != plan.initial_cluster.token;
-  for (SelfSigned certificate : plan.certificates) {
-    certificate.is_renewed = certificate.is_for_members && (!history_.is_initialized || has_new_token);
+  for (const SelfSigned& certificate : plan.certificates) {
     if (error.empty()) error = MakeCertificate(certificate);
   }
   if (!error.empty()) return error;

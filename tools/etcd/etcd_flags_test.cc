@@ -13,7 +13,9 @@
 
 #include "config.h"
 #include "discovery.h"
+#include "keyway/certificate.hpp"
 #include "keyway/resolve.hpp"
+#include "keyway/text_file.hpp"
 #include "keyway/tls.hpp"
 #include "self_signed.h"
 
@@ -272,7 +274,7 @@ tls::X509Ptr ReadCertificate(const std::string& path) {
 TEST_F(SelfSignedFiles, MembersWithOneTokenTrustEachOther) {
   const auto make = [&](const char* name, const char* token) {
     const std::string folder = path_ / name;
-    EXPECT_EQ(MakeCertificate({folder, {"10.0.0.1", "a.example"}, 1, true, token}), "");
+    EXPECT_EQ(MakeCertificate({folder, {"10.0.0.1", "a.example"}, 0, true, token}), "");
     return folder;
   };
   const std::string a = make("a", "secret"), b = make("b", "secret"), c = make("c", "other");
@@ -286,9 +288,60 @@ TEST_F(SelfSignedFiles, MembersWithOneTokenTrustEachOther) {
   const tls::X509Ptr leaf = ReadCertificate(a + "/cert.pem");
   EXPECT_TRUE(tls::IsFor(leaf.get(), "10.0.0.1") && tls::IsFor(leaf.get(), "a.example"));
   EXPECT_FALSE(tls::IsFor(leaf.get(), "10.0.0.2"));
+}
 
-  make("a", "secret");  // What is there stays.
-  EXPECT_EQ(X509_cmp(leaf.get(), ReadCertificate(a + "/cert.pem").get()), 0);
+std::string ReadPem(const std::string& path) {
+  std::string text;
+  EXPECT_EQ(ReadPemFile(path, 1 << 20, &text), "");
+  return text;
+}
+
+// Returns whether an end that trusts `trusted_pem` accepts the folder's certificate for `host`, so many years from now.
+bool AcceptsGenerated(const std::string& trusted_pem, const std::string& folder, const std::string& host,
+                      int64_t years) {
+  const tls::StorePtr store(X509_STORE_new());
+  std::string error;
+  EXPECT_TRUE(tls::FillStore(store.get(), Slice(trusted_pem), {}, &error)) << error;
+  const std::vector<tls::X509Ptr> chain = tls::ReadCertificates(Slice(ReadPem(folder + "/cert.pem")));
+  const tls::ChainRules rules = {.usages = XKU_SSL_SERVER,
+                                 .time_s = std::time(nullptr) + years * 365 * 86400};
+  return tls::VerifyChain(store.get(), chain.at(0).get(), chain, rules).is_valid() &&
+         tls::IsFor(chain[0].get(), host);
+}
+
+TEST_F(SelfSignedFiles, TheTrustOfTheFirstStartHoldsAtAnyTimeAndAddress) {
+  for (const bool is_for_members : {true, false}) {
+    const std::string folder = path_ / (is_for_members ? "peer" : "client");
+    ASSERT_EQ(MakeCertificate({folder, {"10.0.0.1"}, 0, is_for_members, "secret"}), "");
+    const std::string trusted = ReadPem(folder + (is_for_members ? "/ca.pem" : "/cert.pem"));
+    std::filesystem::resize_file(folder + "/key.pem", 0);  // As after a crash.
+    ASSERT_EQ(MakeCertificate({folder, {"fe80::1%eth0"}, 0, is_for_members, "secret"}), "");
+    for (const int64_t years : {-50, 0, 500})
+      EXPECT_TRUE(AcceptsGenerated(trusted, folder, "fe80::1", years)) << years;
+    EXPECT_NE(ReadPem(folder + "/key.pem").find("PRIVATE KEY"), std::string::npos);
+    EXPECT_EQ(trusted.find("PRIVATE KEY"), std::string::npos);
+  }
+}
+
+TEST_F(SelfSignedFiles, AGivenValidityLimitsTheCertificateOfTheClientPort) {
+  ASSERT_EQ(MakeCertificate({path_, {"a.example"}, 2}), "");
+  const std::string trusted = ReadPem(path_ / "cert.pem");
+  EXPECT_TRUE(AcceptsGenerated(trusted, path_, "a.example", 1));
+  EXPECT_FALSE(AcceptsGenerated(trusted, path_, "a.example", 3));
+}
+
+TEST_F(SelfSignedFiles, ACertificateOfEtcdStaysUntilItExpires) {
+  std::filesystem::create_directories(path_);
+  for (const long ends_s : {3600, -1}) {
+    const tls::KeyPtr key(EVP_EC_gen("P-256"));
+    const BuiltCertificate own = BuildCertificate({.not_after = std::time(nullptr) + ends_s}, key.get());
+    PEM_write_bio_X509(tls::BioPtr(BIO_new_file((path_ / "cert.pem").c_str(), "w")).get(), own.certificate.get());
+    PEM_write_bio_PrivateKey(tls::BioPtr(BIO_new_file((path_ / "key.pem").c_str(), "w")).get(), key.get(), nullptr, nullptr,
+                             0, nullptr, nullptr);
+    const std::string before = ReadPem(path_ / "cert.pem");
+    ASSERT_EQ(MakeCertificate({path_, {"a.example"}}), "");
+    EXPECT_EQ(ReadPem(path_ / "cert.pem") == before, ends_s > 0);
+  }
 }
 
 // Answers SRV questions for _etcd-server._tcp.example.test with three records, of which stale.example.test has no address.

@@ -42,7 +42,7 @@ int CheckRestart(const Plan& plan, const base_config::BaseConfig& base, const Da
   }
   bool has_fault = false;
   for (const std::string& line : Split(review_report, '\n')) {
-    // A start replaces its self-signed certificates if they are missing or have expired.
+    // A start issues its generated certificates again.
     const auto is_named = [&](const SelfSigned& own) {
       return line.find(own.folder + "/") != std::string::npos;
     };

@@ -6,119 +6,149 @@
 #include <openssl/x509v3.h>
 
 #include <cerrno>
-#include <cstdio>
 #include <cstring>
 #include <ctime>
 #include <filesystem>
 #include <set>
+#include <utility>
+#include <vector>
 
 #include "keyway/certificate.hpp"
-#include "keyway/tls.hpp"
-#include "new_file.h"
+#include "keyway/replace_file.hpp"
+#include "keyway/uri_san.hpp"
 
 namespace keyway::etcd_flags {
 namespace {
 
 constexpr int64_t kYearS = 365 * 24 * 3600;
-// A token may be a word: this makes guessing it from a certificate cost, and a first start 30 ms.
+// 9999-12-31T23:59:59Z, which means "no expiry" (RFC 5280, 4.1.2.5). The certificates begin in 1970, so no clock matters.
+constexpr std::time_t kNever = 253'402'300'799;
+// A token may be a word: this makes guessing it from a certificate cost, and a start 30 ms.
 constexpr int kTokenRounds = 100'000;
 
-struct Authority {
+struct KeyPair {
+  [[nodiscard]] bool is_whole() const {
+    return key != nullptr && certificate != nullptr &&
+           X509_check_private_key(certificate.get(), key.get()) == 1;
+  }
+
   tls::KeyPtr key;
   tls::X509Ptr certificate;
 };
 
+// Returns an empty text if OpenSSL fails.
+template <typename Write>
+std::string WritePem(Write write) {
+  const tls::BioPtr out(BIO_new(BIO_s_mem()));
+  char* text = nullptr;
+  const long size = out != nullptr && write(out.get()) == 1 ? BIO_get_mem_data(out.get(), &text) : 0;
+  return size > 0 ? std::string(text, static_cast<size_t>(size)) : "";
+}
+
+std::string FormatCertificate(const KeyPair& pair) {
+  return WritePem([&](BIO* out) { return PEM_write_bio_X509(out, pair.certificate.get()); });
+}
+
+std::string FormatKey(const KeyPair& pair) {
+  return WritePem([&](BIO* out) {
+    return PEM_write_bio_PrivateKey(out, pair.key.get(), nullptr, nullptr, 0, nullptr, nullptr);
+  });
+}
+
+// Returns the first certificate of one file and the key of another. A part that cannot be read is null.
+KeyPair ReadKeyPair(const std::string& certificate_path, const std::string& key_path) {
+  const tls::BioPtr certificate(BIO_new_file(certificate_path.c_str(), "re")),
+      key(BIO_new_file(key_path.c_str(), "re"));
+  KeyPair pair;
+  if (certificate != nullptr)
+    pair.certificate.reset(PEM_read_bio_X509(certificate.get(), nullptr, nullptr, nullptr));
+  if (key != nullptr) pair.key.reset(PEM_read_bio_PrivateKey(key.get(), nullptr, &tls::NoPassword, nullptr));
+  ERR_clear_error();
+  return pair;
+}
+
+KeyPair MakeAuthority(tls::KeyPtr key, const std::string& name, uint64_t serial) {
+  if (key == nullptr) return {};
+  const CertificateFields fields = {.common_name = name,
+                                    .serial = serial,
+                                    .not_after = kNever,
+                                    .extensions = {{NID_basic_constraints, "critical,CA:TRUE"},
+                                                   {NID_key_usage, "critical,keyCertSign"},
+                                                   {NID_subject_key_identifier, "hash"}}};
+  tls::X509Ptr certificate(BuildCertificate(fields, key.get()).certificate.release());
+  return {std::move(key), std::move(certificate)};
+}
+
 // The same bytes on each member with the same token: such signatures have nothing random.
-bool MakeAuthority(const std::string& token, Authority* out) {
+KeyPair DeriveAuthority(const std::string& token) {
   constexpr std::string_view kSalt = "keyway peer-auto-tls";
   unsigned char seed[32];
   if (PKCS5_PBKDF2_HMAC(token.data(), static_cast<int>(token.size()),
                         reinterpret_cast<const unsigned char*>(kSalt.data()), static_cast<int>(kSalt.size()),
                         kTokenRounds, EVP_sha256(), sizeof seed, seed) != 1) {
-    return false;
+    return {};
   }
-  out->key.reset(EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, seed, sizeof seed));
-  if (out->key == nullptr) return false;
-  const CertificateFields fields = {
-      .common_name = "members of a Keyway cluster",
-      .serial = 1,
-      .not_before = 1'577'836'800,   // 2020-01-01T00:00:00Z
-      .not_after = 253'402'300'799,  // 9999-12-31T23:59:59Z
-      .extensions = {{NID_basic_constraints, "critical,CA:TRUE"}, {NID_key_usage, "critical,keyCertSign"}}};
-  out->certificate.reset(BuildCertificate(fields, out->key.get()).certificate.release());
-  return out->certificate != nullptr;
+  return MakeAuthority(
+      tls::KeyPtr(EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, seed, sizeof seed)),
+      "members of a Keyway cluster", 1);
 }
 
-std::string AlternativeNames(const std::vector<std::string>& hosts) {
+std::string AlternativeNames(const SelfSigned& wanted) {
   std::string names;
-  for (const std::string& host : std::set<std::string>(hosts.begin(), hosts.end())) {
-    names += (names.empty() ? "" : ",") + std::string(tls::IsIpAddress(host) ? "IP:" : "DNS:") + host;
+  for (const std::string& host : std::set<std::string>(wanted.hosts.begin(), wanted.hosts.end())) {
+    const bool is_address = tls::IsIpAddress(host);
+    names +=
+        (names.empty() ? "" : ",") + (is_address ? "IP:" + host.substr(0, host.find('%')) : "DNS:" + host);
   }
-  return names;
+  return wanted.is_for_members ? names + ",URI:" + std::string(tls::kAnyMemberUri) : names;
 }
 
-// Signed by `maybe_authority`, else by itself.
-tls::X509Ptr MakeLeaf(const SelfSigned& wanted, EVP_PKEY* key, const Authority* maybe_authority) {
-  const bool is_own_issuer = maybe_authority == nullptr;
-  const std::time_t now = std::time(nullptr);
+KeyPair MakeLeaf(const SelfSigned& wanted, const KeyPair& authority) {
+  tls::KeyPtr key(EVP_EC_gen("P-256"));
+  if (key == nullptr || !authority.is_whole()) return {};
   const CertificateFields fields = {
       .common_name = "keyway",
-      .not_before = now - 60,
-      .not_after = now + wanted.years * kYearS,
-      // Some clients trust nothing but authorities.
-      .extensions = {{NID_basic_constraints, is_own_issuer ? "critical,CA:TRUE" : "critical,CA:FALSE"},
-                     {NID_ext_key_usage, is_own_issuer ? "serverAuth" : "serverAuth,clientAuth"},
-                     {NID_subject_alt_name, AlternativeNames(wanted.hosts)}}};
-  CertificateIssuer issuer;
-  if (!is_own_issuer) issuer = {maybe_authority->certificate.get(), maybe_authority->key.get()};
-  return tls::X509Ptr(BuildCertificate(fields, key, issuer).certificate.release());
+      .not_after = wanted.years == 0 ? kNever : std::time(nullptr) + wanted.years * kYearS,
+      .extensions = {{NID_basic_constraints, "critical,CA:FALSE"},
+                     {NID_ext_key_usage, wanted.is_for_members ? "serverAuth,clientAuth" : "serverAuth"},
+                     {NID_authority_key_identifier, "keyid"},
+                     {NID_subject_alt_name, AlternativeNames(wanted)}}};
+  BuiltCertificate built =
+      BuildCertificate(fields, key.get(), {authority.certificate.get(), authority.key.get()});
+  return {std::move(key), tls::X509Ptr(built.certificate.release())};
 }
 
-template <typename Write>
-bool WriteFile(const std::string& path, Write write) {
-  std::FILE* const file = OpenNewFile(path);
-  if (file == nullptr) return false;
-  const bool is_written = write(file) == 1;
-  return std::fclose(file) == 0 && is_written;
-}
-
-bool IsValid(const std::string& path) {
-  std::FILE* const file = std::fopen(path.c_str(), "re");
-  if (file == nullptr) return false;
-  const tls::X509Ptr certificate(PEM_read_X509(file, nullptr, nullptr, nullptr));
-  std::fclose(file);
-  return certificate != nullptr &&
-         ASN1_TIME_cmp_time_t(X509_get0_notAfter(certificate.get()), std::time(nullptr)) > 0;
+// Returns whether the folder has a usable self-signed certificate, as etcd generates it. Clients may trust exactly that one.
+bool HasSelfSignedCertificate(const std::string& folder) {
+  const KeyPair own = ReadKeyPair(folder + "/cert.pem", folder + "/key.pem");
+  return own.is_whole() && tls::SecondsOf(X509_get0_notAfter(own.certificate.get())) > std::time(nullptr);
 }
 
 }  // namespace
 
 std::string MakeCertificate(const SelfSigned& wanted) {
-  const std::string chain = wanted.folder + "/cert.pem", key_path = wanted.folder + "/key.pem";
+  const std::string ca_key_path = wanted.folder + "/ca-key.pem";
+  const bool is_member = wanted.is_for_members;
+  KeyPair authority =
+      is_member ? DeriveAuthority(wanted.cluster_token) : ReadKeyPair(ca_key_path, ca_key_path);
+  std::vector<std::pair<std::string, std::string>> files;
+  if (!is_member && !authority.is_whole()) {
+    if (HasSelfSignedCertificate(wanted.folder)) return "";
+    authority = MakeAuthority(tls::KeyPtr(EVP_EC_gen("P-256")), "CA of a Keyway member", /*serial=*/0);
+    if (authority.is_whole())
+      files.emplace_back(ca_key_path, FormatCertificate(authority) + FormatKey(authority));
+  }
+  const KeyPair leaf = MakeLeaf(wanted, authority);
+  if (!leaf.is_whole()) return "cannot generate a certificate: " + tls::LastError();
+  if (is_member) files.emplace_back(wanted.folder + "/ca.pem", FormatCertificate(authority));
+  files.emplace_back(wanted.folder + "/key.pem", FormatKey(leaf));
+  files.emplace_back(wanted.folder + "/cert.pem",
+                     FormatCertificate(leaf) + (is_member ? "" : FormatCertificate(authority)));
   std::error_code failure;
-  if (!wanted.is_renewed && IsValid(chain) && std::filesystem::exists(key_path, failure)) return "";
   std::filesystem::create_directories(wanted.folder, failure);
   if (failure) return "cannot create the directory " + wanted.folder + ": " + failure.message();
-  const bool is_member = wanted.is_for_members;
-  Authority authority;
-  const tls::KeyPtr key(EVP_EC_gen("P-256"));
-  if (key == nullptr || (is_member && !MakeAuthority(wanted.cluster_token, &authority))) {
-    return "cannot generate a key: " + tls::LastError();
-  }
-  const tls::X509Ptr leaf = MakeLeaf(wanted, key.get(), is_member ? &authority : nullptr);
-  if (leaf == nullptr) return "cannot generate a certificate: " + tls::LastError();
-  // The certificate last: it says that the rest is there.
-  const auto write_key = [&](std::FILE* file) {
-    return PEM_write_PrivateKey(file, key.get(), nullptr, nullptr, 0, nullptr, nullptr);
-  };
-  const auto write_authority = [&](std::FILE* file) {
-    return PEM_write_X509(file, authority.certificate.get());
-  };
-  const auto write_leaf = [&](std::FILE* file) { return PEM_write_X509(file, leaf.get()); };
-  if (!WriteFile(key_path, write_key) ||
-      (is_member && !WriteFile(wanted.folder + "/ca.pem", write_authority)) ||
-      !WriteFile(chain, write_leaf)) {
-    return "cannot write the certificate into " + wanted.folder + ": " + std::strerror(errno);
+  for (const auto& [path, text] : files) {
+    if (!ReplaceFile(path, text)) return "cannot write " + path + ": " + std::strerror(errno);
   }
   return "";
 }

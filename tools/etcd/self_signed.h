@@ -9,11 +9,13 @@
 
 namespace keyway::etcd_flags {
 
-// Makes cert.pem, key.pem and, of a member, ca.pem in the folder, unless they are there and valid. Returns why not.
+// Issues a new cert.pem and key.pem in the folder, for the hosts of this start. Returns an error text.
 //
-// A client's trust is its own matter: it takes cert.pem with --cacert. Members must trust each other without having met,
-// so each makes the same authority from the cluster's token: who knows the token is believed, as without TLS, but nobody
-// else can read along.
+// Members must trust each other without having met, so each derives the same CA from the cluster token, and writes it to
+// ca.pem. A holder of the token can act as a member, as without TLS, but others cannot read the traffic.
+//
+// The client port has a random CA, which stays in ca-key.pem. cert.pem contains that CA too, so a client that trusts one copy
+// of the file accepts all later certificates. A valid certificate without such a CA, such as etcd's, is kept until it expires.
 std::string MakeCertificate(const SelfSigned& wanted);
 
 }  // namespace keyway::etcd_flags

@@ -126,7 +126,7 @@ constexpr Flag kFlags[] = {
      "Admits only client certificates that are valid for one of these host names."},
     {"trusted-ca-file", kText, "", kRule,
      "Sets ca_file of auth-mtls and requires a client certificate on TLS listeners."},
-    {"auto-tls", kBool, "false", kRule, "Generates a self-signed certificate in DATA_DIR/fixtures/client."},
+    {"auto-tls", kBool, "false", kRule, "Generates a certificate and its CA in DATA_DIR/fixtures/client."},
     {"peer-cert-file", kText, "", kRule,
      "Sets peer_cert_file of auth-mtls: the certificate of the peer port."},
     {"peer-key-file", kText, "", kRule, "Sets peer_key_file of auth-mtls."},
@@ -143,7 +143,7 @@ constexpr Flag kFlags[] = {
     {"peer-auto-tls", kBool, "false", kRule,
      "Generates a certificate in DATA_DIR/fixtures/peer, with a CA derived from the cluster token."},
     {"self-signed-cert-validity", kNumber, "1", kRule,
-     "Sets the lifetime of generated certificates, in years."},
+     "If given, the certificate of --auto-tls expires this many years after each start."},
     {"peer-crl-file", kText, "", kRule, "Sets peer_crl_file of auth-mtls. The CRL may be DER or PEM."},
     {"peer-skip-client-san-verification", kBool, "false", kRule,
      "Does not check the names in the certificate of a connecting peer."},
@@ -165,7 +165,8 @@ constexpr Flag kFlags[] = {
     // Profiling, monitoring, logging.
     {"enable-pprof", kBool, "false", kNothing, "there is no Go runtime to profile: use perf"},
     {"metrics", kText, "basic", kRule,
-     "basic omits the gRPC latency histograms, and extensive exports them. Without the flag, they are exported."},
+     "basic omits the gRPC latency histograms, and extensive exports them. Without the flag, they are "
+     "exported."},
     {"listen-metrics-urls", kUrls, "", kRule,
      "Sets [[api]] probe_listen, which serves only metrics and health checks."},
     {"logger", kText, "zap", kNothing, "Keyway has one logger"},
@@ -174,9 +175,9 @@ constexpr Flag kFlags[] = {
     {"log-format", kText, "json", kRule, "Sets the log format: json or console."},
     {"enable-log-rotation", kBool, "false", kRule, "Rotates the files of --log-outputs."},
     {"log-rotation-config-json", kText,
-     "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}",
-     kRule,
-     "Sets the size of a log file in MiB, the days and the number of rotated files to keep (0 means no limit), "
+     "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}", kRule,
+     "Sets the size of a log file in MiB, the days and the number of rotated files to keep (0 means no "
+     "limit), "
      "local time in their names, and gzip compression."},
     {"warning-unary-request-duration", kDuration, "300ms", kOption, "node.slow_request", "", 0, 3'600'000,
      kZeroIsDefault},
@@ -209,7 +210,8 @@ constexpr Flag kFlags[] = {
     {"config-file", kText, "", kRule,
      "Reads etcd's YAML or JSON configuration file. Other flags and ETCD_ variables are then ignored."},
     {"base-config", kText, "", kRule,
-     "Reads a keyway.toml for the options that no flag sets. It also works with --config-file. etcd lacks it."},
+     "Reads a keyway.toml for the options that no flag sets. It also works with --config-file. etcd lacks "
+     "it."},
     {"adopt-etcd-data", kBool, "false", kRule,
      "Takes over etcd's data in --data-dir once every voter runs Keyway. With this flag, a member without "
      "data may join a cluster, but bootstraps only a cluster of one, with a warning. It also works with "

@@ -146,9 +146,11 @@ void UseSelfSigned(Draft* draft, const std::string& port, const std::string& pre
     for (const char* host : {"localhost", "127.0.0.1", "::1"}) wanted.hosts.emplace_back(host);
   }
   if (wanted.hosts.empty()) wanted.hosts.emplace_back("localhost");
-  wanted.years = std::min<int64_t>(draft->settings.Number("self-signed-cert-validity"), 1000);
-  if (wanted.years == 0) draft->Reject("self-signed-cert-validity", "expected at least 1 year");
+  const int64_t years = std::min<int64_t>(draft->settings.Number("self-signed-cert-validity"), 1000);
+  if (years == 0) draft->Reject("self-signed-cert-validity", "expected at least 1 year");
   wanted.is_for_members = port == "peer";
+  // An expiry would not protect the peer port, because a holder of the token can issue another certificate.
+  if (!wanted.is_for_members && draft->settings.IsGiven("self-signed-cert-validity")) wanted.years = years;
   wanted.cluster_token = draft->plan.initial_cluster.token;
   draft->toml.Set("auth-mtls", prefix + "cert_file", Quoted(wanted.folder + "/cert.pem"), source);
   draft->toml.Set("auth-mtls", prefix + "key_file", Quoted(wanted.folder + "/key.pem"), source);
@@ -212,7 +214,8 @@ void RequireSecretToken(Draft* draft, const std::string& weakness) {
 }
 
 void TakePeerFiles(Draft* draft) {
-  if (FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).size() != 2 && !BaseUses(*draft, {"peer_cert_file"})) {
+  if (FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).size() != 2 &&
+      !BaseUses(*draft, {"peer_cert_file"})) {
     return draft->Fail("--peer-cert-file and --peer-key-file must be set together");
   }
   draft->SetText("auth-mtls", "peer_cert_file", "peer-cert-file");
@@ -223,9 +226,10 @@ void TakePeerFiles(Draft* draft) {
   draft->SetText("auth-mtls", "peer_crl_file", "peer-crl-file");
   SetAllowList(draft, "peer_allowed_cns", "peer-cert-allowed-cn");
   SetAllowList(draft, "peer_allowed_hostnames", "peer-cert-allowed-hostname");
-  bool verifies_dialers = !FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-client-cert-auth", "peer-crl-file",
-                                               "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})
-                               .empty();
+  bool verifies_dialers =
+      !FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-client-cert-auth", "peer-crl-file",
+                           "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})
+           .empty();
   if (verifies_dialers && draft->toml.Get("auth-mtls", "peer_verification") == Quoted("server-only")) {
     draft->toml.Unset("auth-mtls", "peer_verification");
   }
@@ -259,12 +263,15 @@ void TakePeerAutoTls(Draft* draft) {
   UseSelfSigned(draft, "peer", "peer_", draft->own_peer_urls, source);
   draft->toml.Set("auth-mtls", "peer_ca_file", Quoted(draft->plan.certificates.back().folder + "/ca.pem"),
                   source);
+  if (draft->HasShippedTransport()) {
+    draft->toml.SetDefault("transport", "peer_name_check", Quoted("off"), source);
+  }
   RequireSecretToken(draft, "the CA of " + source + " is derived from it");
   if (draft->plan.initial_cluster.token == FindFlag("initial-cluster-token")->fallback) {
-    draft->Warn(
-        "peer-auto-tls",
-        "anyone who knows the cluster token can act as a member; set a secret --initial-cluster-token, which must be "
-        "the same on all members, also on those that join later");
+    draft->Warn("peer-auto-tls",
+                "anyone who knows the cluster token can act as a member; set a secret "
+                "--initial-cluster-token, which must be "
+                "the same on all members, also on those that join later");
   }
   for (const std::string_view flag :
        FlagsInUse(*draft, {"peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})) {
@@ -290,7 +297,8 @@ bool UsesUriNames(const Draft& draft) {
     return true;
   }
   const tls::BioPtr file(BIO_new_file(draft.settings.Value("peer-cert-file").c_str(), "r"));
-  const tls::X509Ptr own(file == nullptr ? nullptr : PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr));
+  const tls::X509Ptr own(file == nullptr ? nullptr
+                                         : PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr));
   ERR_clear_error();
   return own != nullptr && tls::HasOnlyUriNames(own.get());
 }
@@ -306,7 +314,8 @@ bool TakePeerTls(Draft* draft) {
       draft->Warn(flag, "does not protect the peer port, because no URL in --listen-peer-urls uses TLS");
     }
   }
-  if (!FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).empty() || BaseUses(*draft, {"peer_cert_file"})) {
+  if (!FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).empty() ||
+      BaseUses(*draft, {"peer_cert_file"})) {
     TakePeerFiles(draft);
   } else if (draft->settings.IsOn("peer-auto-tls")) {
     TakePeerAutoTls(draft);
@@ -317,7 +326,9 @@ bool TakePeerTls(Draft* draft) {
     return false;
   }
   if (draft->settings.IsOn("peer-skip-client-san-verification")) {
-    draft->toml.Set("transport", "peer_name_check", Quoted(UsesUriNames(*draft) ? "off" : "outbound"),
+    const bool is_generated = std::ranges::any_of(draft->plan.certificates, &SelfSigned::is_for_members);
+    draft->toml.Set("transport", "peer_name_check",
+                    Quoted(is_generated || UsesUriNames(*draft) ? "off" : "outbound"),
                     draft->Source("peer-skip-client-san-verification"));
   }
   return true;

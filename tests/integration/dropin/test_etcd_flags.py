@@ -174,6 +174,36 @@ def test_certificates_that_are_made(start, tmp_path):
     Client(f"127.0.0.1:{ports['b'][0]}", pki.ClientFiles(authority, None)).put(b"k", b"v")
 
 
+@pytest.mark.slow
+def test_generated_certificates_survive_a_member_update_and_a_restart(start, tmp_path):
+    ports = {name: (free_port(), free_port()) for name in "ab"}
+    cluster = ",".join(f"{name}=https://127.0.0.1:{peer}" for name, (_, peer) in ports.items())
+
+    def start_member(name, host="127.0.0.1"):
+        return start(
+            name, "--name", name, "--auto-tls", "--peer-auto-tls", "--initial-cluster-token=secret",
+            "--initial-cluster", cluster, f"--initial-advertise-peer-urls=https://127.0.0.1:{ports[name][1]}",
+            f"--listen-peer-urls=https://0.0.0.0:{ports[name][1]}",
+            f"--listen-client-urls=https://{host}:{ports[name][0]}", wait=False,
+        )  # fmt: skip
+
+    a, b = start_member("a"), start_member("b")
+    wait_serving(a)
+    wait_serving(b)
+    trusted = tmp_path / "trusted.pem"
+    trusted.write_text((tmp_path / "b.etcd/fixtures/client/cert.pem").read_text())
+    update = [paths.KEYWAYCTL, f"--endpoints=https://127.0.0.1:{ports['b'][0]}", f"--cacert={trusted}"]
+    update += ["member", "update", "b", f"--peer-urls=https://127.0.0.2:{ports['b'][1]}"]
+    subprocess.run(update, check=True, timeout=60)
+    b.terminate()
+    b.wait()
+
+    wait_serving(start_member("b", "127.0.0.3"))
+    client = Client(f"127.0.0.3:{ports['b'][0]}", pki.ClientFiles(trusted, None))
+    wait_until("a write", lambda: client.put(b"k", b"v"))
+    assert "name_mismatch" not in a.log.read_text()
+
+
 def test_the_printed_configuration_is_one(tmp_path):
     printed = run("--print-config", "--name=a", "--heartbeat-interval=50", "--enable-pprof", cwd=tmp_path)
     assert printed.stderr.startswith("warning: --enable-pprof: no effect: ")
