@@ -461,10 +461,6 @@ void HttpQuery::ReadKey(bool is_serializable) {
   // so a response of the core thread is enough.
   const bool is_liveness = is_serializable && root_ != "readyz";
   if (is_liveness && (is_catching_up || server.is_starting())) return StartStatus(kind_);
-  // Nor has a new member without a quorum. Its local checks pass on the port for probes, as on etcd's metrics port.
-  const bool is_for_orchestrator = connection_->role() == PortRole::kProbes;
-  if (is_serializable && is_for_orchestrator && server.AwaitsOtherMembers(io_->now_ns()))
-    return StartStatus(kind_);
   Call* const call = io_->NewCall(&connection_->account(), this, Rpc::kRange);
   kw_range_request* const request = call->Init(&call->range, KW_REQ_RANGE, io_->now_ns() + kProbeTimeoutNs);
   request->req.flags = is_serializable ? KW_REQ_SERIALIZABLE : 0;

@@ -93,8 +93,8 @@ void Stream::TellLogin(std::string_view user, const Status& status, bool is_exte
   login.code = status.code;
   login.caller = caller();
   login.subject = Slice(RedactToken(user));
-  login.at_ns[KW_AT_SUBMIT] = started_ns_;
-  is_known_to_host_ = true;
+  login.at_ns[KW_AT_SUBMIT] = latency_.started_ns;
+  latency_.is_known_to_host = true;
   if (is_external) {
     login.flags = KW_OBSERVED_EXTERNAL;
     login.caller.kind = KW_CALLER_USER;
@@ -110,12 +110,12 @@ void Stream::RecordEnd(int32_t code) {
     if (maybe_rare_ == nullptr || !maybe_rare_->awaits_start) return;
     server.metrics.Started(method()->rpc);
   }
-  const uint64_t elapsed_ns = io()->now_ns() - started_ns_;
+  const uint64_t elapsed_ns = io()->now_ns() - latency_.started_ns;
   server.metrics.Handled(method()->rpc, code, elapsed_ns);
   if (code == KW_OK || elapsed_ns < kWaitNsMin || method()->type != RpcType::kUnary) return;
   if (handler_ != nullptr && method()->rpc != Rpc::kAuthenticate) return;  // A lock waits by design.
-  if (is_known_to_host_ && (maybe_call_ == nullptr || !maybe_call_->is_waiting)) return;
-  server.refusals.observed.Tell(server, caller(), method()->path, code, started_ns_, io()->now_ns());
+  if (latency_.is_known_to_host && (maybe_call_ == nullptr || !maybe_call_->is_waiting)) return;
+  server.refusals.observed.Tell(server, caller(), method()->path, code, latency_.started_ns, io()->now_ns());
 }
 
 void Stream::Orphan() {
@@ -161,7 +161,7 @@ void Stream::OnHeadersEnd() {
   } else if (head_.is_grpc() && !session_->serves_grpc()) {
     RefuseHttp(404);
   } else if (head_.is_grpc()) {
-    started_ns_ = io()->now_ns();
+    latency_.started_ns = io()->now_ns();
     StartGrpc();
   } else {
     StartHttp();
@@ -586,7 +586,7 @@ void Stream::StartUnary() {
   const Status status = StartUnaryCall(this, call, message);
   if (status.code == KW_OK && !is_finished_) {
     maybe_call_ = call;
-    call->arrived_ns = started_ns_;
+    call->arrived_ns = latency_.started_ns;
     Submit(call);
     return;
   }
@@ -618,7 +618,7 @@ void Stream::Submit(Call* call) {
   if (is_redirectable()) call->request.flags |= KW_REQ_REDIRECTABLE;
   if (head_.is_of_migration()) call->request.flags |= KW_REQ_MIGRATION;
   if (head_.accepts_closed()) call->request.flags |= KW_REQ_ACCEPTS_CLOSED;
-  is_known_to_host_ = true;
+  latency_.is_known_to_host = true;
   call->account->Submit(call);
 }
 

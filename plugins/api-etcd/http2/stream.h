@@ -262,10 +262,12 @@ class Stream final : public CallOwner, public HttpExchange {
   bool is_finished_ = false;      // the status is known
   bool is_http_ = false;
   bool is_processing_ = false;
-  bool is_head_only_ = false;      // what the client wants of an answer over plain HTTP
-  bool is_packing_ = false;        // the message that is being written
-  bool is_known_to_host_ = false;  // The host has the request, or was told of its end.
-  uint64_t started_ns_ = 0;        // When the head of the RPC arrived.
+  bool is_head_only_ = false;  // what the client wants of an answer over plain HTTP
+  bool is_packing_ = false;    // the message that is being written
+  struct {
+    uint64_t started_ns = 0;        // When the head of the RPC arrived.
+    bool is_known_to_host = false;  // The host has the request, or was told of its end.
+  } latency_;
 
   Buffer in_;
   Account::Unread counted_unsent_;  // of the body, as the account knows it

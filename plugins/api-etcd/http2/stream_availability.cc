@@ -162,7 +162,7 @@ RedirectPacer::Attempt Stream::DescribeAttempt(std::string_view request) {
   return {.address = address,
           .path = method()->path,
           .message = request,
-          .deadline_ns = has_deadline ? started_ns_ + head_.timeout_ns() : 0};
+          .deadline_ns = has_deadline ? latency_.started_ns + head_.timeout_ns() : 0};
 }
 
 // The request has left the kernel, so it cannot take effect during the delay.

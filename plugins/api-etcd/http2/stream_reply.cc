@@ -157,7 +157,7 @@ void Stream::Refuse(const Status& status, std::string_view http_status) {
   Server& server = io()->server();
   server.refusals.observed.Tell(server, caller(), method() == nullptr ? head_.text().path : method()->path,
                                 status.code, io()->now_ns(), io()->now_ns());
-  is_known_to_host_ = true;
+  latency_.is_known_to_host = true;
   rare().http_status = http_status;
   Finish(status);
 }

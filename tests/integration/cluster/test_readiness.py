@@ -4,14 +4,13 @@
 import contextlib
 import socket
 import time
-import types
 
 import pytest
 
 from harness import peers
 from harness.auto import probe
 from harness.client import health, rpc
-from harness.cluster import add_member, free_port, wait_until
+from harness.cluster import add_member, wait_until
 from harness.ctl import run_keywayctl
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("keyway_only")]
@@ -93,12 +92,15 @@ def test_the_old_member_can_be_removed_after_the_first_signal(make_cluster, mana
     old.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=old_id))
 
 
+def test_a_learner_fails_only_the_check_of_its_role(make_cluster):
+    node = add_member(make_cluster(1, tls="0"), "b", learner=True).launch()
+    wait_until("the other checks", lambda: probe(node, "/readyz?exclude=non_learner") == 200)
+    assert [probe(node, path) for path in ("/health", "/readyz")] == [200, 503]
+
+
 def test_the_local_checks_pass_without_a_quorum(make_cluster):
     """An orchestrator that starts the members one after the other waits for them."""
-    url = f"http://127.0.0.1:{free_port()}"
-    options = [f'probe_listen = ["{url}"]']
-    member = make_cluster(3, start=False, tls="0", election_ms=500, api_options=options).one.launch()
-    node = types.SimpleNamespace(cluster=member.cluster, client_url=url)
+    node = make_cluster(3, start=False, tls="0", election_ms=500).one.launch()
     wait_until("the local checks", lambda: probe(node, "/readyz?exclude=linearizable_read") == 200)
     assert [probe(node, path) for path in ("/livez", "/health?serializable=true")] == [200, 200]
     assert [probe(node, path) for path in ("/readyz", "/health")] == [503, 503]
