@@ -10,7 +10,7 @@
 // stay open for as long as a backup takes. So it is never changed: each start makes it larger than the disk, which
 // costs nothing but addresses (ChooseMapBytes()). One that is full all the same is as a full disk.
 //
-// Disk space. The file never gets shorter; what is free in it becomes holes when somebody asks: reclaim.cc.
+// Disk space. A defragmentation turns free pages into holes (reclaim.cc), or else replaces the file (rewrite.cc).
 #pragma once
 
 #include <lmdb.h>
@@ -19,12 +19,15 @@
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
+#include <memory>
 #include <mutex>
+#include <optional>
 #include <span>
 #include <string>
 #include <thread>
 #include <vector>
 
+#include "data_file.h"
 #include "keyway/directory.hpp"
 #include "keyway/kv_store.h"
 #include "keyway/plugin.hpp"
@@ -53,6 +56,7 @@ struct Options {
 };
 
 struct ReadView {
+  std::shared_ptr<DataFile> file;
   MDB_txn* transaction = nullptr;
   int cursors = 0;
 };
@@ -111,13 +115,23 @@ class Engine {
     kw_completion* completion;
   };
 
+  // The unfinished file of rewrite.cc. It has the tables below `table`, and the keys of that table up to `last_key`.
+  struct Copy {
+    std::shared_ptr<DataFile> file;
+    uint32_t table = 0;
+    std::string last_key;
+    int failure = 0;  // A result of LMDB.
+  };
+
   // open.cc
-  int32_t AllocateLockFile(kw_error* error) const;
+  int32_t AllocateLockFile(const std::string& path, kw_error* error) const;
+  int32_t OpenDataFile(const std::string& path, unsigned flags, DataFile* file, kw_error* error) const;
+  static int OpenTable(MDB_txn* transaction, uint32_t table, MDB_dbi* handle);
   uint64_t ChooseMapBytes() const;
   int32_t OpenEnvironment(kw_error* error);
   int32_t OpenTables(kw_error* error);
   int32_t CheckFileSize(kw_error* error);
-  uint8_t* FindMap() const;
+  static uint8_t* FindMap(int descriptor);
   void ReadAround(bool is_wanted);
   // repair.cc
   int32_t RepairFreeList(kw_error* error);
@@ -136,7 +150,7 @@ class Engine {
   void LockFileInMemory();
   void KeepLockWithinMemory(const std::stop_token& stop);
   // read.cc
-  Prefetcher NewPrefetcher(ScannedPages* maybe_scanned = nullptr) const;
+  Prefetcher NewPrefetcher(MDB_txn* transaction, ScannedPages* maybe_scanned = nullptr) const;
   void PrefetchLeaves(MDB_txn* transaction, uint32_t table, std::span<const kw_slice> keys) const;
   int32_t GetValues(ReadView* view, uint32_t table, std::span<const kw_slice> keys, kw_slice* values,
                     kw_error* error);
@@ -146,6 +160,8 @@ class Engine {
   void RunWorker();
   int32_t RunCheckpoint(const std::string& directory, kw_error* error);
   void ReleaseMap();
+  void ReleaseMapIfDue();
+  int32_t CheckNotStopping(kw_error* error);
   void WantReadAhead();
   void ReadAhead(std::unique_lock<std::mutex>& lock);
   // reclaim.cc
@@ -154,21 +170,33 @@ class Engine {
   int PunchSome(uint64_t* next_page, bool* is_done);
   int CommitAgain();
   int FindFreePages(MDB_txn* view, std::vector<bool>* pages) const;
+  // rewrite.cc
+  int32_t RewriteFile(kw_error* error);
+  int32_t BeginCopy(kw_error* error);
+  int32_t CopyStep(kw_error* error);
+  int32_t SwitchToCopy(kw_error* error);
+  void RemoveCopy() const;
+  // These four need the writer's mutex.
+  int32_t CopyPairs(Cursor* cursor, kw_error* error);
+  int32_t CheckCopy(kw_error* error) const;
+  void WriteToCopy(std::span<const kw_kv_op> ops);
+  void RepeatInCopy(std::span<const kw_kv_op> ops);
 
   // Fills `error` from a result of LMDB or an errno.
   int32_t Failed(kw_error* error, const char* call, int result) const;
   std::string DataPath() const { return options_.directory + "/" + layout::kLmdbData; }
+  std::string LockPath() const { return options_.directory + "/" + layout::kLmdbLock; }
+  std::string CopyPath() const { return DataPath() + ".tmp"; }
 
   const Options options_;  // Constant after Open.
   Logger log_;
   Clock clock_;
   Histogram commit_seconds_;
   LockedDirectory lock_;
-  int data_file_ = -1;  // For its size.
-  MDB_env* environment_ = nullptr;
+  // Only the worker replaces it, and holds both `writer_.mutex` and `idle_mutex_` then. Other threads need one of them.
+  std::shared_ptr<DataFile> file_;
   MDB_dbi tables_[KW_KV_TABLE_COUNT] = {};
   uint32_t page_bytes_ = 4096;
-  uint8_t* map_ = nullptr;  // Null if it cannot be found.
   uint64_t map_bytes_ = 0;
 
   std::atomic<uint64_t> file_bytes_ = 0;  // Holes count, too.
@@ -189,10 +217,11 @@ class Engine {
   struct {
     std::mutex mutex;  // Held from a commit or a flush until its result is judged.
     int broken = 0;    // The result that ended all writing.
+    std::optional<Copy> copy;
   } writer_;
 
-  std::mutex idle_mutex_;
-  std::vector<MDB_txn*> idle_;  // Reset read transactions.
+  mutable std::mutex idle_mutex_;
+  std::vector<MDB_txn*> idle_;  // Reset read transactions of `file_`.
 
   std::mutex worker_mutex_;  // Guards what follows.
   std::condition_variable work_;

@@ -40,8 +40,13 @@ extern "C" __attribute__((visibility("default"))) int fdatasync(int descriptor) 
 
 // A disk that is slow to free space.
 static std::atomic<int> holes_begun = 0;
+static std::atomic<bool> refuses_holes = false;
 extern "C" __attribute__((visibility("default"))) int fallocate(int descriptor, int mode, off_t at,
                                                                 off_t bytes) {
+  if ((mode & FALLOC_FL_PUNCH_HOLE) != 0 && refuses_holes) {
+    errno = EOPNOTSUPP;
+    return -1;
+  }
   if ((mode & FALLOC_FL_PUNCH_HOLE) != 0) {
     holes_begun += 1;
     holes_begun.notify_all();
@@ -820,6 +825,20 @@ TEST_F(LockedEngineTest, ADefragmentationStillReturnsDiskSpace) {
   engine_->CloseView(view);
 }
 
+TEST_F(LockedEngineTest, TheLockMovesToTheCopyOfADefragmentation) {
+  ASSERT_EQ(OpenLocked(), KW_OK);
+  Put(0, 150);
+  ASSERT_EQ(Write(Batch().DeleteRange(1, Key(0), Key(100))), KW_OK);
+
+  refuses_holes = true;
+  const int32_t code = Reclaim().get();
+  refuses_holes = false;
+
+  ASSERT_EQ(code, KW_OK);
+  EXPECT_GT(ResidentLockedBytes(), 50u * 10'000);
+  EXPECT_LE(LockedBytes(), fs::file_size(DataPath()));
+}
+
 TEST_F(LockedEngineTest, ARefusedLockKeepsTheLockedPartAndFailsNoWrite) {
   ASSERT_EQ(OpenLocked(), KW_OK);
   Put(0, 50);
@@ -890,6 +909,113 @@ TEST_F(EngineTest, SaysWhyItTakesNoMoreJobs) {
   all_asked.count_down();
   engine_->Close();
   for (const Job& job : jobs) EXPECT_NE(job.code, KW_PENDING);
+}
+
+// The file system cannot punch holes. The store has 10 MB of data in two tables, and as much unused space.
+class WithoutHolesTest : public EngineTest {
+ protected:
+  static constexpr int kKeys = 1000;
+
+  void SetUp() override {
+    refuses_holes = true;
+    ASSERT_EQ(Open(uint64_t{1} << 30), KW_OK);
+    Batch batch;
+    for (int i = 0; i < kKeys; ++i) {
+      for (const uint32_t table : {0U, 1U, 2U, 5U}) batch.Put(table, NameKey(i), std::string(5'000, 'a'));
+    }
+    Commit(batch);
+    Commit(Batch().DeleteRange(0, "", "").DeleteRange(2, "", ""));
+    Commit(Batch().Put(3, "key", "value"));  // LMDB releases the pages of a batch after the next one.
+  }
+  void TearDown() override { refuses_holes = false; }
+
+  static std::string NameKey(uint64_t number) { return std::to_string(100'000 + number); }
+  void Commit(const Batch& batch) {
+    ASSERT_EQ(Write(batch), KW_OK) << error_.text;
+    batch.ApplyTo(&stored_);
+  }
+  void ExpectStored() {
+    ReadView* view = OpenView();
+    ExpectEqual(view, stored_);
+    engine_->CloseView(view);
+  }
+  [[nodiscard]] bool HasCopy() const { return fs::exists(DataPath() + ".tmp") || fs::exists(DataPath() + ".tmp-lock"); }
+
+  Model stored_;
+};
+
+TEST_F(WithoutHolesTest, TheFileShrinksAndAnOpenViewKeepsItsState) {
+  const uint64_t bytes_before = fs::file_size(DataPath());
+  const Model old_model = stored_;
+  ReadView* old_view = OpenView();
+
+  ASSERT_EQ(Reclaim().get(), KW_OK);
+
+  kw_kv_stats stats = {};
+  engine_->Stats(&stats);
+  EXPECT_LT(fs::file_size(DataPath()), bytes_before * 6 / 10);
+  EXPECT_LE(stats.disk_bytes, fs::file_size(DataPath()));
+  EXPECT_FALSE(HasCopy());
+  Commit(Batch().DeleteRange(1, NameKey(10), "").Put(5, NameKey(0), "new"));
+  ExpectEqual(old_view, old_model);
+  engine_->CloseView(old_view);
+  ExpectStored();
+  ASSERT_EQ(Reclaim().get(), KW_OK);
+  ASSERT_EQ(Open(), KW_OK);
+  ExpectStored();
+}
+
+TEST_F(WithoutHolesTest, BatchesDuringTheCopyAreKept) {
+  const unsigned seed = std::random_device()();
+  SCOPED_TRACE(seed);
+  std::mt19937 random(seed);
+  for (int round = 0; round < 3; ++round) {
+    std::future<int32_t> reclaimed = Reclaim();
+    do {
+      Batch batch;
+      for (int op = 0; op < 30; ++op) {
+        const auto table = static_cast<uint32_t>(random() % KW_KV_TABLE_COUNT);
+        const uint64_t number = random() % (kKeys + 100);
+        if (op % 10 == 0) {
+          batch.DeleteRange(table, NameKey(number), NameKey(number + 3));
+        } else if (op % 3 == 0) {
+          batch.Delete(table, NameKey(number));
+        } else {
+          batch.Put(table, NameKey(number), std::to_string(random()));
+        }
+      }
+      Commit(batch);
+    } while (reclaimed.wait_for(std::chrono::milliseconds(1)) != std::future_status::ready);
+    ASSERT_EQ(reclaimed.get(), KW_OK);
+    ExpectStored();
+  }
+  ASSERT_EQ(Open(), KW_OK);
+  ExpectStored();
+}
+
+TEST_F(WithoutHolesTest, AFailedCopyLeavesTheStoreWritable) {
+  fs::create_directory(DataPath() + ".tmp");  // The copy cannot be created.
+
+  EXPECT_NE(Reclaim().get(), KW_OK);
+
+  fs::remove(DataPath() + ".tmp");
+  EXPECT_FALSE(HasCopy());
+  Commit(Batch().Put(0, "b", "b"));
+  ASSERT_EQ(Reclaim().get(), KW_OK);
+  ExpectStored();
+}
+
+TEST_F(WithoutHolesTest, AStartDeletesTheCopyThatACrashHasLeft) {
+  std::future<int32_t> reclaimed = Reclaim();
+  engine_.reset();
+  EXPECT_FALSE(HasCopy());
+  std::ofstream(DataPath() + ".tmp") << "torn";
+  std::ofstream(DataPath() + ".tmp-lock") << "torn";
+
+  ASSERT_EQ(Open(), KW_OK);
+
+  EXPECT_FALSE(HasCopy());
+  ExpectStored();
 }
 
 }  // namespace

@@ -113,6 +113,11 @@ void MemoryLock::Limit(uint64_t wanted_bytes, uint64_t memory_bytes, const Logge
                                   {"hint", GetCapHint()}});
 }
 
+void MemoryLock::Release(const uint8_t* map) {
+  if (const uint64_t bytes = locked_bytes_.exchange(0); bytes != 0) (void)::munlock(map, bytes);
+  hole_bytes_peak_ = 0;
+}
+
 void MemoryLock::Extend(std::span<const uint8_t> wanted, int file, uint64_t hole_bytes, const Logger& log) {
   const auto page_bytes = static_cast<uint64_t>(::getpagesize());
   const uint64_t begin = locked_bytes_;

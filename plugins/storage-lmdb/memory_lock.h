@@ -33,6 +33,9 @@ class MemoryLock {
   // It logs one warning at the cap or after a failure, and locks no more after a failure. One thread at a time may call it.
   void Extend(std::span<const uint8_t> wanted, int file, uint64_t hole_bytes, const Logger& log);
 
+  // Unlocks `map`, so that the next Extend() can start with another file. Only the thread that may call Extend() may call it.
+  void Release(const uint8_t* map);
+
   // Returns the end of the locked range. Any thread may call it. Unmapping the file ends the lock.
   [[nodiscard]] uint64_t locked_bytes() const { return locked_bytes_; }
 

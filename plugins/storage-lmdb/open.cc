@@ -102,25 +102,26 @@ int32_t Engine::Failed(kw_error* error, const char* call, int result) const {
                 " bytes. Restart the node to extend the map by map_size, and check ulimit -v");
   }
   if (result == kUnreadable) {
-    if (bad_address == 0 || map_ == nullptr)
+    const std::lock_guard lock(idle_mutex_);
+    const uintptr_t map = file_ == nullptr ? 0 : reinterpret_cast<uintptr_t>(file_->map);
+    if (map == 0 || bad_address - map >= map_bytes_)
       return Fail(error, code, DataPath(), ": ", call, ": a page is damaged");
     return Fail(error, code, DataPath(), ": ", call, ": the disk cannot read page ",
-                (bad_address - reinterpret_cast<uintptr_t>(map_)) / page_bytes_);
+                (bad_address - map) / page_bytes_);
   }
   return FailDetail(error, code, detail, DataPath(), ": ", call, ": ", std::string_view(mdb_strerror(result)),
                     " (", result, ")");
 }
 
 // LMDB maps this file to write into it: without a block behind it, a page is a SIGBUS on a full disk.
-int32_t Engine::AllocateLockFile(kw_error* error) const {
+int32_t Engine::AllocateLockFile(const std::string& path, kw_error* error) const {
   constexpr off_t kReaderBytes = 64,
                   kHeadBytes = 4096;  // At least those of LMDB; it takes a longer file too.
-  const std::string path = options_.directory + "/" + layout::kLmdbLock;
   const int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
   if (file < 0) return Failed(error, "open of lock.mdb", errno);
   const int result = ::posix_fallocate(file, 0, kHeadBytes + kReaderBytes * options_.readers_max);
   ::close(file);
-  return result == 0 ? KW_OK : Failed(error, "space for lock.mdb", result);
+  return result == 0 || IsUnsupportedCall(result) ? KW_OK : Failed(error, "space for lock.mdb", result);
 }
 
 // The file, and room for it to grow: so much that the disk is full first. Under a limit on addresses (ulimit -v), what
@@ -142,36 +143,45 @@ uint64_t Engine::ChooseMapBytes() const {
   return room < kMapBytesMin ? 0 : (file_bytes + room) / kMapBytesMin * kMapBytesMin;
 }
 
+// `path` is that of the data file. Without MDB_NOSUBDIR in `flags`, it must be DataPath().
+int32_t Engine::OpenDataFile(const std::string& path, unsigned flags, DataFile* file, kw_error* error) const {
+  int result = mdb_env_create(&file->environment);
+  if (result != 0) return Failed(error, "mdb_env_create", result);
+  InstallMapGuard(file->environment);
+  result = mdb_env_set_userctx(file->environment, file);
+  if (result == 0) result = mdb_env_set_mapsize(file->environment, map_bytes_);
+  if (result == 0) result = mdb_env_set_maxdbs(file->environment, KW_KV_TABLE_COUNT);
+  if (result == 0) result = mdb_env_set_maxreaders(file->environment, options_.readers_max);
+  if (result != 0) return Failed(error, "mdb_env_set", result);
+  struct stat before = {};
+  const bool is_new = ::stat(path.c_str(), &before) == 0 ? before.st_size == 0 : errno == ENOENT;
+  // NOTLS: a view may change threads. NORDAHEAD: if ReadAround() cannot find the map.
+  result = mdb_env_open(file->environment, ((flags & MDB_NOSUBDIR) != 0 ? path : options_.directory).c_str(),
+                        flags | MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMETASYNC, 0600);
+  // A full disk may have taken one of its first two pages, and such a file is never opened again.
+  if (result != 0 && is_new) (void)::unlink(path.c_str());
+  if (result != 0) return Failed(error, "mdb_env_open", result);
+  file->descriptor = ::open(path.c_str(), O_RDWR | O_CLOEXEC);
+  if (file->descriptor < 0) return Failed(error, "open", errno);
+  file->map = FindMap(file->descriptor);
+  return KW_OK;
+}
+
 int32_t Engine::OpenEnvironment(kw_error* error) {
   map_bytes_ = ChooseMapBytes();
   if (map_bytes_ == 0) return Failed(error, "mmap", ENOMEM);
-  int result = mdb_env_create(&environment_);
-  if (result != 0) return Failed(error, "mdb_env_create", result);
-  InstallMapGuard(environment_);
-  result = mdb_env_set_mapsize(environment_, map_bytes_);
-  if (result == 0) result = mdb_env_set_maxdbs(environment_, KW_KV_TABLE_COUNT);
-  if (result == 0) result = mdb_env_set_maxreaders(environment_, options_.readers_max);
-  if (result != 0) return Failed(error, "mdb_env_set", result);
-  struct stat before = {};
-  const bool is_new = ::stat(DataPath().c_str(), &before) == 0 ? before.st_size == 0 : errno == ENOENT;
-  // NOTLS: a view may change threads. NORDAHEAD: if ReadAround() cannot find the map.
-  result = mdb_env_open(environment_, options_.directory.c_str(), MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMETASYNC,
-                        0600);
-  // A full disk may have taken one of its first two pages, and such a file is never opened again.
-  if (result != 0 && is_new) (void)::unlink(DataPath().c_str());
-  if (result != 0) return Failed(error, "mdb_env_open", result);
-  if (mdb_env_get_maxkeysize(environment_) < static_cast<int>(kKeyBytesMax)) {
+  auto file = std::make_shared<DataFile>();
+  if (const int32_t code = OpenDataFile(DataPath(), 0, file.get(), error); code != KW_OK) return code;
+  file_ = std::move(file);
+  if (mdb_env_get_maxkeysize(file_->environment) < static_cast<int>(kKeyBytesMax)) {
     return Fail(error, KW_FAILED_PRECONDITION, "this LMDB takes keys of ",
-                mdb_env_get_maxkeysize(environment_), " bytes only");
+                mdb_env_get_maxkeysize(file_->environment), " bytes only");
   }
   int dead_readers = 0;  // We hold LOCK, so whoever has a slot is gone.
-  result = mdb_reader_check(environment_, &dead_readers);
+  int result = mdb_reader_check(file_->environment, &dead_readers);
   if (result != 0) return Failed(error, "mdb_reader_check", result);
-  data_file_ = ::open(DataPath().c_str(), O_RDWR | O_CLOEXEC);
-  if (data_file_ < 0) return Failed(error, "open", errno);
   result = layout::SyncPath(options_.directory, O_DIRECTORY);  // LMDB does not make the name of a new file durable.
   if (result != 0) return Failed(error, "fsync of the directory", result);
-  map_ = FindMap();
   // Reading around would bring holes into memory, and the lock would keep them there.
   ReadAround(options_.locked_bytes_max == 0);
   return KW_OK;
@@ -181,16 +191,20 @@ int32_t Engine::OpenEnvironment(kw_error* error) {
 // which takes a tenth of the time so; reads of single records afterwards would only fill the memory.
 void Engine::ReadAround(bool is_wanted) {
   reads_around_ = is_wanted;
-  if (map_ != nullptr) (void)::madvise(map_, map_bytes_, is_wanted ? MADV_NORMAL : MADV_RANDOM);
+  if (file_->map != nullptr) (void)::madvise(file_->map, map_bytes_, is_wanted ? MADV_NORMAL : MADV_RANDOM);
+}
+
+int Engine::OpenTable(MDB_txn* transaction, uint32_t table, MDB_dbi* handle) {
+  const char name[2] = {static_cast<char>('0' + table), '\0'};
+  return Guarded([&] { return mdb_dbi_open(transaction, name, MDB_CREATE, handle); });
 }
 
 int32_t Engine::OpenTables(kw_error* error) {
   MDB_txn* transaction = nullptr;
-  int result = mdb_txn_begin(environment_, nullptr, 0, &transaction);
+  int result = mdb_txn_begin(file_->environment, nullptr, 0, &transaction);
   if (result != 0) return Failed(error, "mdb_txn_begin", result);
   for (uint32_t table = 0; table < KW_KV_TABLE_COUNT && result == 0; ++table) {
-    const char name[2] = {static_cast<char>('0' + table), '\0'};
-    result = Guarded([&] { return mdb_dbi_open(transaction, name, MDB_CREATE, &tables_[table]); });
+    result = OpenTable(transaction, table, &tables_[table]);
   }
   if (result != 0) {
     mdb_txn_abort(transaction);
@@ -210,26 +224,26 @@ int32_t Engine::OpenTables(kw_error* error) {
 // harm, if its last pages were allocated and given up in one transaction; so it is looked at closely.
 int32_t Engine::CheckFileSize(kw_error* error) {
   struct stat info;
-  if (::fstat(data_file_, &info) != 0) return Failed(error, "fstat", errno);
+  if (::fstat(file_->descriptor, &info) != 0) return Failed(error, "fstat", errno);
   const auto file_bytes = static_cast<uint64_t>(info.st_size);
   MDB_envinfo environment;
   MDB_stat stat;
-  mdb_env_info(environment_, &environment);
-  mdb_env_stat(environment_, &stat);  // Both read the meta page only.
+  mdb_env_info(file_->environment, &environment);
+  mdb_env_stat(file_->environment, &stat);  // Both read the meta page only.
   const uint64_t expected = (uint64_t{environment.me_last_pgno} + 1) * stat.ms_psize;
   if (file_bytes >= expected) return KW_OK;
   log_.Warn("file_short",
             {{"file", std::string_view(DataPath())}, {"bytes", file_bytes}, {"bytes_expected", expected}});
-  const std::string problem = CheckFile(data_file_);
+  const std::string problem = CheckFile(file_->descriptor);
   if (problem.empty()) return KW_OK;
   return Fail(error, KW_DATA_LOSS, DataPath(), ": the file ends at byte ", file_bytes, " of ", expected, ": ",
               std::string_view(problem));
 }
 
 // Where the file is mapped, NULL if that cannot be told: LMDB does not, so the kernel is asked.
-uint8_t* Engine::FindMap() const {
+uint8_t* Engine::FindMap(int descriptor) {
   struct stat info;
-  if (::fstat(data_file_, &info) != 0) return nullptr;
+  if (::fstat(descriptor, &info) != 0) return nullptr;
   std::FILE* maps = std::fopen("/proc/self/maps", "re");
   if (maps == nullptr) return nullptr;
   uint8_t* address = nullptr;
@@ -254,7 +268,8 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
                               Histogram::Exponential(0.001, 2, 14));
   int32_t code = CheckLmdbVersions(DataPath(), error);
   if (code == KW_OK) code = lock_.Open(options_.directory, kOwnFiles, log_, error);
-  if (code == KW_OK) code = AllocateLockFile(error);
+  if (code == KW_OK) RemoveCopy();
+  if (code == KW_OK) code = AllocateLockFile(LockPath(), error);
   if (code == KW_OK && !lock_.was_sound()) code = ReadFromDisk(DataPath(), error);
   if (code == KW_OK) code = OpenEnvironment(error);
   if (code == KW_OK) code = CheckFileSize(error);
@@ -290,19 +305,10 @@ void Engine::Close() {
   }
   for (MDB_txn* transaction : idle_) mdb_txn_abort(transaction);
   idle_.clear();
-  const bool is_sound = environment_ != nullptr && !has_failed_ && mdb_env_sync(environment_, 1) == 0;
-  if (environment_ != nullptr) {
-    if (views_open_ == 0) {
-      mdb_env_close(environment_);
-    } else {
-      // Whoever still reads would crash: the map stays until the process ends.
-      log_.Error("views_open_at_stop", {{"views", views_open_.load()}});
-    }
-  }
-  environment_ = nullptr;
-  map_ = nullptr;
-  if (data_file_ >= 0) ::close(data_file_);
-  data_file_ = -1;
+  const bool is_sound = file_ != nullptr && !has_failed_ && mdb_env_sync(file_->environment, 1) == 0;
+  // An open view keeps its file mapped, because its reader would crash otherwise.
+  if (file_ != nullptr && views_open_ != 0) log_.Error("views_open_at_stop", {{"views", views_open_.load()}});
+  file_.reset();
   is_sound ? lock_.CloseSound() : lock_.Close();
 }
 

@@ -35,6 +35,7 @@ int32_t Engine::OpenView(ReadView** out, kw_error* error) {
   auto view = std::make_unique<ReadView>();
   {
     std::lock_guard lock(idle_mutex_);
+    view->file = file_;
     if (!idle_.empty()) {
       view->transaction = idle_.back();
       idle_.pop_back();
@@ -45,7 +46,7 @@ int32_t Engine::OpenView(ReadView** out, kw_error* error) {
     result = mdb_txn_renew(view->transaction);
     if (result != 0) mdb_txn_abort(view->transaction);
   } else {
-    result = mdb_txn_begin(environment_, nullptr, MDB_RDONLY, &view->transaction);
+    result = mdb_txn_begin(view->file->environment, nullptr, MDB_RDONLY, &view->transaction);
   }
   if (result != 0) return Failed(error, "opening a view", result);
   views_open_ += 1;
@@ -57,7 +58,7 @@ void Engine::CloseView(ReadView* view) {
   mdb_txn_reset(view->transaction);
   {
     std::lock_guard lock(idle_mutex_);
-    if (idle_.size() < kIdleReadersMax) {
+    if (view->file == file_ && idle_.size() < kIdleReadersMax) {
       idle_.push_back(view->transaction);
       view->transaction = nullptr;
     }
@@ -70,24 +71,26 @@ void Engine::CloseView(ReadView* view) {
 // LMDB gives up a transaction that has met a damaged page. Another one takes its place, if it sees the same.
 bool Engine::GoesOn(ReadView* view) const {
   MDB_txn* other = nullptr;
-  if (view->cursors != 0 || mdb_txn_begin(environment_, nullptr, MDB_RDONLY, &other) != 0) return false;
+  if (view->cursors != 0 || mdb_txn_begin(view->file->environment, nullptr, MDB_RDONLY, &other) != 0) return false;
   const bool is_same = mdb_txn_id(other) == mdb_txn_id(view->transaction);
   if (is_same) std::swap(view->transaction, other);
   mdb_txn_abort(other);
   return is_same;
 }
 
-Prefetcher Engine::NewPrefetcher(ScannedPages* maybe_scanned) const {
-  if (map_ == nullptr) return {};
-  return {data_file_, {map_, map_bytes_}, page_bytes_, maybe_scanned};
+Prefetcher Engine::NewPrefetcher(MDB_txn* transaction, ScannedPages* maybe_scanned) const {
+  const DataFile& file = DataFile::Find(transaction);
+  if (file.map == nullptr) return {};
+  return {file.descriptor, {file.map, map_bytes_}, page_bytes_, maybe_scanned};
 }
 
 // Damage is ignored here. The lookups that follow report it.
 void Engine::PrefetchLeaves(MDB_txn* transaction, uint32_t table, std::span<const kw_slice> keys) const {
-  if (map_ == nullptr) return;
-  const Prefetcher prefetcher = NewPrefetcher();
+  uint8_t* const map = DataFile::Find(transaction).map;
+  if (map == nullptr) return;
+  const Prefetcher prefetcher = NewPrefetcher(transaction);
   (void)Guarded([&] {
-    const LeafFinder finder(transaction, table, {map_, map_bytes_}, page_bytes_);
+    const LeafFinder finder(transaction, table, {map, map_bytes_}, page_bytes_);
     uint64_t previous = 0;
     for (const kw_slice key : keys) {
       const std::optional<uint64_t> leaf = finder.Find(View(key));
@@ -114,7 +117,7 @@ int32_t Engine::Get(ReadView* view, uint32_t table, std::span<const kw_slice> ke
 // All values are requested before the first one is touched, so that the disk reads them in parallel.
 int32_t Engine::GetValues(ReadView* view, uint32_t table, std::span<const kw_slice> keys, kw_slice* values,
                           kw_error* error) {
-  Prefetcher prefetcher = NewPrefetcher();
+  Prefetcher prefetcher = NewPrefetcher(view->transaction);
   for (size_t i = 0; i < keys.size(); ++i) {
     values[i] = {nullptr, 0};
     if (keys[i].len == 0 || keys[i].len > kKeyBytesMax) continue;  // Cannot exist.
@@ -142,7 +145,7 @@ int32_t Engine::OpenCursor(ReadView* view, uint32_t table, kw_slice begin, kw_sl
   cursor->end = View(end);
   cursor->descending = descending;
   // The scan of a start warms the page cache on purpose.
-  cursor->prefetcher = NewPrefetcher(reads_around_ ? nullptr : &cache_.scanned);
+  cursor->prefetcher = NewPrefetcher(view->transaction, reads_around_ ? nullptr : &cache_.scanned);
   const auto open = [&] { return mdb_cursor_open(view->transaction, tables_[table], &cursor->cursor); };
   int result = Guarded(open);
   if (result == MDB_BAD_TXN && GoesOn(view)) result = Guarded(open);
@@ -228,7 +231,7 @@ void Engine::ReadAhead(std::unique_lock<std::mutex>& lock) {
     const bool must_release = std::exchange(chores_.release_map, false);
     lock.unlock();
     if (must_release) ReleaseMap();
-    (void)::posix_fadvise(data_file_, static_cast<off_t>(at), kStepBytes, POSIX_FADV_WILLNEED);
+    (void)::posix_fadvise(file_->descriptor, static_cast<off_t>(at), kStepBytes, POSIX_FADV_WILLNEED);
     lock.lock();
   }
 }
@@ -297,8 +300,21 @@ void Engine::RunWorker() {
   }
 }
 
+int32_t Engine::CheckNotStopping(kw_error* error) {
+  const std::lock_guard lock(worker_mutex_);
+  return stopping_ ? Fail(error, KW_CANCELLED, "the store was stopped") : KW_OK;
+}
+
+// A long job calls it between its steps.
+void Engine::ReleaseMapIfDue() {
+  std::unique_lock lock(worker_mutex_);
+  if (!std::exchange(chores_.release_map, false)) return;
+  lock.unlock();
+  ReleaseMap();
+}
+
 int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
-  int result = mdb_env_copy2(environment_, directory.c_str(), MDB_CP_COMPACT);
+  int result = mdb_env_copy2(file_->environment, directory.c_str(), MDB_CP_COMPACT);
   if (result == 0) result = layout::SyncPath(directory + "/" + layout::kLmdbData, 0);
   if (result == 0) result = layout::SyncPath(directory, O_DIRECTORY);
   if (result == 0) return KW_OK;
@@ -312,12 +328,12 @@ int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
 void Engine::ReleaseMap() {
   // At a time: meanwhile Linux lets no thread change the address space, as malloc() may have to.
   constexpr uint64_t kPartBytes = 16 << 20;
-  if (map_ == nullptr) return;
+  if (file_->map == nullptr) return;
   const uint64_t bytes = std::min(file_bytes_ / page_bytes_ * page_bytes_, map_bytes_);
   for (uint64_t at = cache_.lock.locked_bytes(); at < bytes; at += kPartBytes) {
-    if (::madvise(map_ + at, std::min(kPartBytes, bytes - at), MADV_DONTNEED) != 0) return;
+    if (::madvise(file_->map + at, std::min(kPartBytes, bytes - at), MADV_DONTNEED) != 0) return;
   }
-  cache_.scanned.EvictOldest(data_file_);
+  cache_.scanned.EvictOldest(file_->descriptor);
   cache_.map_releases += 1;
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Gives back what free pages take: memory at once, disk space when somebody asks. They become holes in the file, whose
-// length stays as it is. Reads and writes go on.
+// length stays as it is. Reads and writes go on. Without holes, rewrite.cc does the work.
 //
 // LMDB has a list of free pages in database 0: the id of the transaction that freed them -> their count, their numbers.
 // A writer takes from it what was freed before the oldest reader's transaction, and writes each page in full before
@@ -70,14 +70,14 @@ void ForEachRun(const MDB_val& item, const Visit& visit) {
 // view that still reads one has it from the disk. Only advice, so a failure is none.
 void Engine::UncacheFreedPages() {
   MDB_txn* view = nullptr;
-  if (map_ == nullptr || mdb_txn_begin(environment_, nullptr, MDB_RDONLY, &view) != 0) return;
+  if (file_->map == nullptr || mdb_txn_begin(file_->environment, nullptr, MDB_RDONLY, &view) != 0) return;
   const size_t map_pages = map_bytes_ / page_bytes_, locked_pages = cache_.lock.locked_bytes() / page_bytes_;
   const auto uncache = [&](size_t first, size_t count) {
     if (first >= map_pages || count > map_pages - first) return;  // The list is damaged.
     if (first + count <= locked_pages) return;
     const auto offset = static_cast<off_t>(first * page_bytes_);
-    (void)::madvise(map_ + offset, count * page_bytes_, MADV_DONTNEED);  // What is mapped would stay.
-    (void)::posix_fadvise(data_file_, offset, static_cast<off_t>(count * page_bytes_), POSIX_FADV_DONTNEED);
+    (void)::madvise(file_->map + offset, count * page_bytes_, MADV_DONTNEED);  // What is mapped would stay.
+    (void)::posix_fadvise(file_->descriptor, offset, static_cast<off_t>(count * page_bytes_), POSIX_FADV_DONTNEED);
   };
   MDB_cursor* cursor = nullptr;
   (void)Guarded([&] {
@@ -97,10 +97,10 @@ void Engine::UncacheFreedPages() {
 int Engine::CommitAgain() {
   std::lock_guard lock(writer_.mutex);
   // The last batch first, as Sync() would: if the commit's own flush failed, that would pass for a full disk.
-  if (writer_.broken == 0) writer_.broken = mdb_env_sync(environment_, 1);
+  if (writer_.broken == 0) writer_.broken = mdb_env_sync(file_->environment, 1);
   if (writer_.broken != 0) return writer_.broken;
   MDB_txn* writer = nullptr;
-  int result = mdb_txn_begin(environment_, nullptr, 0, &writer);
+  int result = mdb_txn_begin(file_->environment, nullptr, 0, &writer);
   if (result != 0) return result;
   char name[] = "reclaim";
   MDB_val key = {sizeof name, name}, value = {0, nullptr};
@@ -119,10 +119,10 @@ int Engine::CommitAgain() {
 // `view` is of the newest transaction, and there is no writer.
 int Engine::FindFreePages(MDB_txn* view, std::vector<bool>* pages) const {
   Readers readers = {.oldest = mdb_txn_id(view)};
-  int result = mdb_reader_list(environment_, &TakeReader, &readers);
+  int result = mdb_reader_list(file_->environment, &TakeReader, &readers);
   if (result < 0 || !readers.is_understood) return result < 0 ? result : ENOTSUP;
   MDB_envinfo info;
-  mdb_env_info(environment_, &info);
+  mdb_env_info(file_->environment, &info);
   pages->assign(info.me_last_pgno + 1, false);
   MDB_cursor* cursor = nullptr;
   result = mdb_cursor_open(view, MDB_dbi{0}, &cursor);
@@ -146,10 +146,10 @@ int Engine::PunchSome(uint64_t* next_page, bool* is_done) {
   // LMDB's lock goes to who had it last. A batch that waits for it holds ours, and so comes first.
   std::unique_lock turn(writer_.mutex);
   turn.unlock();
-  int result = mdb_txn_begin(environment_, nullptr, 0, &writer);
+  int result = mdb_txn_begin(file_->environment, nullptr, 0, &writer);
   if (result != 0) return result;
   std::vector<bool> pages;
-  result = mdb_txn_begin(environment_, nullptr, MDB_RDONLY, &view);
+  result = mdb_txn_begin(file_->environment, nullptr, MDB_RDONLY, &view);
   if (result == 0) result = Guarded([&] { return FindFreePages(view, &pages); });
   if (view != nullptr) mdb_txn_abort(view);
   const auto deadline = std::chrono::steady_clock::now() + kHold;
@@ -163,7 +163,7 @@ int Engine::PunchSome(uint64_t* next_page, bool* is_done) {
                                pages.begin());
     if (begin == at) break;
     const int punched =
-        ::fallocate(data_file_, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+        ::fallocate(file_->descriptor, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
                     static_cast<off_t>(begin * page_bytes_), static_cast<off_t>((at - begin) * page_bytes_));
     if (punched == 0) continue;
     if (errno != EINTR) result = errno;
@@ -181,13 +181,11 @@ int32_t Engine::RunReclaim(kw_error* error) {
   const int committed = CommitAgain();
   if (committed != 0) return Failed(error, "releasing disk space", committed);
   for (bool is_done = false; !is_done;) {
-    if (std::lock_guard lock(worker_mutex_); stopping_)
-      return Fail(error, KW_CANCELLED, "the store was stopped");
+    if (const int32_t code = CheckNotStopping(error); code != KW_OK) return code;
     const int result = PunchSome(&next_page, &is_done);
-    if (result == EOPNOTSUPP) {
-      return Fail(error, KW_UNIMPLEMENTED, DataPath(),
-                  ": this file system cannot release parts of a file. Stop the member and run `keywayctl "
-                  "defrag --data-dir`");
+    if (IsUnsupportedCall(result)) {
+      if (const int32_t code = RewriteFile(error); code != KW_OK) return code;
+      break;
     }
     if (result != 0) return Failed(error, "releasing disk space", result);
   }

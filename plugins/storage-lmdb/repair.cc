@@ -53,9 +53,9 @@ void Engine::LogAbandoned(std::string_view part, std::string_view problem) const
 }
 
 int32_t Engine::RepairFreeList(kw_error* error) {
-  const std::string problem = CheckFreeList(data_file_);
+  const std::string problem = CheckFreeList(file_->descriptor);
   if (problem.empty()) return KW_OK;
-  if (const int result = AbandonFreeList(data_file_); result != 0) {
+  if (const int result = AbandonFreeList(file_->descriptor); result != 0) {
     return Failed(error, "emptying the damaged list of free pages", result);
   }
   LogAbandoned("list of free pages", problem);
@@ -68,7 +68,7 @@ int Engine::AbandonDamagedTables(MDB_txn* transaction, std::span<const kw_kv_op>
   for (const kw_kv_op& op : ops) {
     if (!ClearsTable(op) || std::exchange(is_checked[op.table], true)) continue;
     std::string problem;
-    if (const int result = AbandonIfDamaged(transaction, data_file_, op.table, &problem); result != 0)
+    if (const int result = AbandonIfDamaged(transaction, file_->descriptor, op.table, &problem); result != 0)
       return result;
     if (!problem.empty()) LogAbandoned("table " + std::to_string(op.table), problem);
   }

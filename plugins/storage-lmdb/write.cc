@@ -9,6 +9,7 @@
 #include <array>
 #include <cerrno>
 #include <optional>
+#include <system_error>
 
 #include "early_writeback.h"
 #include "engine.h"
@@ -27,6 +28,19 @@ std::string_view ToView(const MDB_val& value) {
   return {static_cast<const char*>(value.mv_data), value.mv_size};
 }
 
+// Gives blocks to `bytes` after `end`, the end of the file. Returns 0 or an errno.
+int ExtendFile(int file, off_t end, uint64_t bytes) {
+  if (::fallocate(file, 0, end, static_cast<off_t>(bytes)) == 0) return 0;
+  if (!IsUnsupportedCall(errno)) return errno;
+  const std::string zeros(64 << 10, '\0');
+  for (uint64_t written = 0; written < bytes;) {
+    const ssize_t count = ::pwrite(file, zeros.data(), zeros.size(), end + static_cast<off_t>(written));
+    if (count <= 0) return count < 0 ? errno : EIO;
+    written += static_cast<uint64_t>(count);
+  }
+  return 0;
+}
+
 }  // namespace
 
 int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
@@ -36,10 +50,14 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   uint64_t bytes = 0;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
   std::optional<EarlyWriteback> writeback;
-  if (bytes >= kBulkBytesMin) writeback.emplace(data_file_);
+  try {
+    if (bytes >= kBulkBytesMin) writeback.emplace(file_->descriptor);
+  } catch (const std::system_error&) {  // Without the thread, the commit only takes longer.
+  }
   const int result = JudgeCommit(TryBatch(ops), ops);
   writeback.reset();
   if (result != 0) return Failed(error, "write", result);
+  if (writer_.copy) RepeatInCopy(ops);
   RefreshDiskBytes();
   LockFileInMemory();
   Touched(bytes);
@@ -71,17 +89,16 @@ bool Engine::DiskIsFull(std::span<const kw_kv_op> ops) const {
   uint64_t bytes = 64 * page_bytes_;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len + 4 * page_bytes_;
   struct stat info;
-  if (::fstat(data_file_, &info) != 0) return false;
-  const int result = ::fallocate(data_file_, 0, info.st_size, static_cast<off_t>(bytes));
-  const int number = errno;
-  if (result != 0) return number == ENOSPC || number == EDQUOT || number == EFBIG;
-  return ::ftruncate(data_file_, info.st_size) != 0;
+  if (::fstat(file_->descriptor, &info) != 0) return false;
+  const int result = ExtendFile(file_->descriptor, info.st_size, bytes);
+  const bool is_restored = ::ftruncate(file_->descriptor, info.st_size) == 0;
+  return result == 0 ? !is_restored : result == ENOSPC || result == EDQUOT || result == EFBIG;
 }
 
 // Returns a result of LMDB. Unless it is 0, nothing has changed.
 int Engine::TryBatch(std::span<const kw_kv_op> ops) {
   MDB_txn* transaction = nullptr;
-  int result = mdb_txn_begin(environment_, nullptr, 0, &transaction);
+  int result = mdb_txn_begin(file_->environment, nullptr, 0, &transaction);
   if (result != 0) return result;
   result = AbandonDamagedTables(transaction, ops);
   if (result == 0) result = Guarded([&] { return Apply(transaction, ops); });
@@ -105,7 +122,7 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) {
   bool appends[KW_KV_TABLE_COUNT];
   for (bool& one : appends) one = true;
   uint64_t deleted_bytes = 0;
-  const Prefetcher prefetcher = NewPrefetcher();
+  const Prefetcher prefetcher = NewPrefetcher(transaction);
   size_t prefetched_end = 0, leaves_end = 0;
 
   for (size_t i = 0; i < ops.size(); ++i) {
@@ -168,7 +185,7 @@ void Engine::PrefetchDeletedLeaves(MDB_txn* transaction, std::span<const kw_kv_o
 
 // A compaction deletes old values, which have often left the page cache. Later batches wait for it.
 int Engine::PrefetchDeletes(MDB_txn* transaction, std::span<const kw_kv_op> ops) const {
-  const Prefetcher prefetcher = NewPrefetcher();
+  const Prefetcher prefetcher = NewPrefetcher(transaction);
   for (const kw_kv_op& op : ops) {
     if (op.kind != KW_KV_DELETE) continue;
     MDB_val key = ToVal(op.key);
@@ -203,7 +220,7 @@ int Engine::DeleteRange(MDB_txn* transaction, MDB_cursor* cursor, const kw_kv_op
 int32_t Engine::Sync(kw_error* error) {
   std::lock_guard lock(writer_.mutex);
   if (writer_.broken != 0) return Failed(error, "sync after a failure", writer_.broken);
-  const int result = mdb_env_sync(environment_, 1);
+  const int result = mdb_env_sync(file_->environment, 1);
   if (result == 0) return KW_OK;
   writer_.broken = result;
   return Failed(error, "mdb_env_sync", result);
@@ -226,15 +243,15 @@ void Engine::RefreshStats(MDB_txn* transaction) {
 
 void Engine::RefreshDiskBytes() {
   struct stat info;
-  if (::fstat(data_file_, &info) != 0) return;
+  if (::fstat(file_->descriptor, &info) != 0) return;
   file_bytes_ = static_cast<uint64_t>(info.st_size);
   disk_bytes_ = std::min(file_bytes_.load(), static_cast<uint64_t>(info.st_blocks) * 512);
 }
 
 void Engine::LockFileInMemory() {
-  if (map_ == nullptr) return;
+  if (file_->map == nullptr) return;
   const uint64_t file_bytes = file_bytes_, hole_bytes = file_bytes - std::min(file_bytes, disk_bytes_.load());
-  cache_.lock.Extend({map_, std::min({file_bytes, map_bytes_, options_.locked_bytes_max})}, data_file_, hole_bytes,
+  cache_.lock.Extend({file_->map, std::min({file_bytes, map_bytes_, options_.locked_bytes_max})}, file_->descriptor, hole_bytes,
                      log_);
 }
 

@@ -24,7 +24,6 @@ LARGER = {
     "plugins/api-etcd/http2/stream.h Stream": (36, "a request, its answer, and what ends them"),
     "plugins/api-etcd/tests/fake_kernel.h FakeKernel": (37, "a whole kernel as a toy"),
     "plugins/api-etcd/tests/fake_kernel.cc FakeKernel::FakeKernel": (174, TABLE),
-    "plugins/storage-lmdb/engine.h Engine": (28, "two threads and what each of them guards"),
     "plugins/transport-grpc/io.h Io": (39, LOOP),
     "plugins/transport-tcp/io.h Io": (37, LOOP),
     "plugins/transport-tcp/dialer.h Dialer": (29, "the peer, the round and the connection, in this order"),
