@@ -49,7 +49,7 @@ bool LoadItems(const std::function<bool(std::string* item)>& next, StateImport* 
   std::string item;
   while (!StateImport::IsEnd(item)) {
     std::string input_error;
-    std::future<bool> is_filled = std::async(std::launch::async, [&] {
+    std::future<bool> is_filled = std::async(std::launch::async | std::launch::deferred, [&] {
       written = {};  // Freeing it on the other thread would contend for this thread's malloc arena.
       return FillBatch(next, import, &item, &input_error);
     });

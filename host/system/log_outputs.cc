@@ -13,6 +13,7 @@
 #include <cstring>
 #include <filesystem>
 #include <sstream>
+#include <system_error>
 #include <thread>
 #include <utility>
 
@@ -129,12 +130,16 @@ absl::Status LogRotator::Rotate(uint64_t wall_ns) const {
 
 void LogRotator::RequestTidying() {
   if (output_.tidy_command.empty() || requests_->pending.fetch_add(1) != 0) return;
-  std::thread([command = output_.tidy_command, requests = requests_] {
-    for (uint64_t served = requests->pending.load(); served != 0;) {
-      RunTidyCommand(command);
-      served = requests->pending.fetch_sub(served) - served;
-    }
-  }).detach();
+  try {
+    std::thread([command = output_.tidy_command, requests = requests_] {
+      for (uint64_t served = requests->pending.load(); served != 0;) {
+        RunTidyCommand(command);
+        served = requests->pending.fetch_sub(served) - served;
+      }
+    }).detach();
+  } catch (const std::system_error&) {
+    requests_->pending = 0;  // The next rotation tries again, and then tidies this file too.
+  }
 }
 
 }  // namespace keyway

@@ -4,6 +4,7 @@
 #include <condition_variable>
 #include <mutex>
 #include <string>
+#include <system_error>
 #include <thread>
 #include <vector>
 
@@ -87,17 +88,28 @@ int32_t ReadAhead(const StorePlugin& store, kw_kv_cursor* cursor, size_t capacit
                   const std::function<void(std::span<const kw_kv_pair>)>& take, kw_error* failure) {
   PairQueue queue;
   int32_t code = KW_OK;
-  std::thread reader([&] {
-    thread_role = ThreadRole::kRead;
+  const auto read_all = [&](const auto& deliver) {
     std::vector<kw_kv_pair> pairs(capacity);
     while (true) {
       size_t count = 0;
       code = store.table->cursor_next(store.plugin, cursor, pairs.data(), capacity, &count, failure);
-      if (code != KW_OK || count == 0) break;
-      for (size_t i = 0; i < count; ++i) queue.Push(pairs[i]);
+      if (code != KW_OK || count == 0) return;
+      deliver(std::span<const kw_kv_pair>(pairs.data(), count));
     }
-    queue.Close();
-  });
+  };
+  std::thread reader;
+  try {
+    reader = std::thread([&] {
+      thread_role = ThreadRole::kRead;
+      read_all([&](std::span<const kw_kv_pair> pairs) {
+        for (const kw_kv_pair& pair : pairs) queue.Push(pair);
+      });
+      queue.Close();
+    });
+  } catch (const std::system_error&) {  // A member at its limit of threads must still be able to install a snapshot.
+    read_all(take);
+    return code;
+  }
   queue.Drain(take);
   reader.join();
   return code;

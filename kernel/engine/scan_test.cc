@@ -2,6 +2,7 @@
 #include "kernel/engine/scan.h"
 
 #include <gtest/gtest.h>
+#include <pthread.h>
 
 #include <cstring>
 #include <numeric>
@@ -78,6 +79,25 @@ TEST_F(LargeScan, IsReadAheadAndVisitedInOrder) {
   std::iota(all.begin(), all.end(), 1);
   EXPECT_EQ(seen_, all);
   EXPECT_EQ(readers_.size(), 2u);
+}
+
+TEST_F(LargeScan, StaysOnTheCallingThreadIfNoOtherCanStart) {
+  pthread_attr_t usual, impossible;
+  ASSERT_EQ(pthread_getattr_default_np(&usual), 0);
+  pthread_attr_init(&impossible);
+  pthread_attr_setstacksize(&impossible, size_t{1} << 60);
+  ASSERT_EQ(pthread_setattr_default_np(&impossible), 0);
+
+  const int32_t code = Scan();
+
+  pthread_setattr_default_np(&usual);
+  pthread_attr_destroy(&usual);
+  pthread_attr_destroy(&impossible);
+  ASSERT_EQ(code, KW_OK);
+  std::vector<int64_t> all(kLast);
+  std::iota(all.begin(), all.end(), 1);
+  EXPECT_EQ(seen_, all);
+  EXPECT_EQ(readers_.size(), 1u);
 }
 
 TEST_F(LargeScan, ADamagedLengthBecomesNoAllocation) {

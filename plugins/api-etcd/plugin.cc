@@ -131,6 +131,8 @@ class ApiPlugin {
       if (code != KW_OK) return code;
       server_.tls = &tls_;
     }
+    server_.workers.json.Start();
+    server_.workers.backup.Start();
     for (uint32_t i = 0; i < server_.options.io_threads; ++i) {
       threads_.push_back(std::make_unique<IoThread>(&server_, i));
     }

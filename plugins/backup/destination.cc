@@ -13,6 +13,7 @@
 #include <filesystem>
 #include <fstream>
 #include <future>
+#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -40,10 +41,16 @@ PlaceStatus RunGuarded(const std::string& path, int stop, std::function<PlaceSta
   const auto task = std::make_shared<std::packaged_task<PlaceStatus()>>(std::move(job));
   const auto is_settled = std::make_shared<std::atomic<bool>>(false);
   std::future<PlaceStatus> result = task->get_future();
-  std::thread thread = StartThread([task, is_settled] {
-    (*task)();
-    if (is_settled->exchange(true)) --hung_count;
-  });
+  std::thread thread;
+  try {
+    thread = StartThread([task, is_settled] {
+      (*task)();
+      if (is_settled->exchange(true)) --hung_count;
+    });
+  } catch (const std::system_error& error) {
+    return {PlaceCode::kTemporary, "cannot start a thread to access " + path + ": " + error.what() +
+                                       ". Raise the member's limit on threads"};
+  }
   pollfd stopping = {stop, POLLIN, 0};
   while (result.wait_for(std::chrono::seconds(1)) == std::future_status::timeout) {
     if ((--wait_s > 0 && ::poll(&stopping, 1, 0) <= 0) || is_settled->exchange(true)) continue;

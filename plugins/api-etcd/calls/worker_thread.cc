@@ -7,13 +7,15 @@
 
 namespace keyway::api_etcd {
 
+void WorkerThread::Start() {
+  thread_ = std::thread([this] { Run(); });
+}
+
 void WorkerThread::Add(WorkerJob* job) {
   job->io->AddOutstanding();
   const std::lock_guard<std::mutex> lock(mutex_);
   queue_.push_back(job);
   changed_.notify_one();
-  if (thread_.joinable()) return;
-  thread_ = std::thread([this] { Run(); });
 }
 
 void WorkerThread::Stop() {

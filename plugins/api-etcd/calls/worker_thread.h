@@ -26,7 +26,9 @@ class WorkerThread {
   WorkerThread(const WorkerThread&) = delete;
   WorkerThread& operator=(const WorkerThread&) = delete;
 
-  // Runs the jobs in order. The thread starts with the first one. Call it on the job's I/O thread.
+  // [control] The thread starts with the member, so that a later limit on threads fails no request.
+  void Start();
+  // Runs the jobs in order. Call it on the job's I/O thread.
   void Add(WorkerJob* job);
   // [control] Call it when all jobs have come back.
   void Stop();

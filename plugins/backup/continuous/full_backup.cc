@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <optional>
+#include <system_error>
 
 #include "backup/digest.h"
 #include "backup/encrypted_file.h"
@@ -144,19 +145,27 @@ class FullBackupWriter {
 FullBackup::FullBackup(const Context* context, const continuous::BranchMark& mark)
     : begun_ms(context->MonoMs()),
       revision(Load(context->node->revision)),
-      cancel_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
-      result_(std::async(context->full_backup_launch, [this, context, mark] {
-        if (context->full_backup_launch == std::launch::async) {
-          pthread_setname_np(pthread_self(), "kw-backup-full");
-          (void)::setpriority(PRIO_PROCESS, 0, 10);  // This affects only the thread.
-        }
-        Result result;
-        const std::string path = context->ClearPartPath("", mark.branch);
-        result.status =
-            CatchErrors([&] { return FullBackupWriter(*context, mark, cancel_, &result).Run(path); });
-        if (!result.status.ok()) RemoveFile(path, cancel_);
-        return result;
-      })) {}
+      cancel_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
+  const auto write = [this, context, mark] {
+    if (context->full_backup_launch == std::launch::async) {
+      pthread_setname_np(pthread_self(), "kw-backup-full");
+      (void)::setpriority(PRIO_PROCESS, 0, 10);  // This affects only the thread.
+    }
+    Result result;
+    const std::string path = context->ClearPartPath("", mark.branch);
+    result.status = CatchErrors([&] { return FullBackupWriter(*context, mark, cancel_, &result).Run(path); });
+    if (!result.status.ok()) RemoveFile(path, cancel_);
+    return result;
+  };
+  try {
+    result_ = std::async(context->full_backup_launch, write);
+  } catch (const std::system_error& error) {
+    Result failed;
+    failed.status = absl::ResourceExhaustedError(std::string("cannot start a thread for the full backup: ") +
+                                                 error.what() + ". Raise the member's limit on threads");
+    result_ = std::async(std::launch::deferred, [failed] { return failed; });
+  }
+}
 
 FullBackup::~FullBackup() {
   eventfd_write(cancel_, 1);
