@@ -5,11 +5,13 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <optional>
 #include <utility>
 
 #include "host/common/machine_defaults.h"
 #include "kernel/config/deployment.h"
 #include "keyway/text_file.hpp"
+#include "process/scratch_file.h"
 
 namespace keyway {
 namespace {
@@ -62,12 +64,21 @@ void AddInstalledPlugin(const std::string& id, const std::string& kind,
   config->plugins.insert(std::ranges::find_if(config->plugins, starts_later), std::move(section));
 }
 
+// The programs pass generated configurations by descriptor. Without /proc, the path of a descriptor does not exist.
+std::string ReadConfigText(const std::string& path, std::string* text) {
+  std::optional<std::string> passed;
+  if (access(path.c_str(), F_OK) != 0) passed = process::ReadDescriptorPath(path);
+  if (!passed) return ReadDocumentFile(path, kConfigBytesMax, text);
+  *text = std::move(*passed);
+  return "";
+}
+
 }  // namespace
 
 Config ReadConfigFile(const std::string& path, const std::string& data_dir, const PluginLoader& loader,
                       std::vector<ConfigError>* errors, std::string* maybe_text) {
   std::string text;
-  if (std::string error = ReadDocumentFile(path, kConfigBytesMax, &text); !error.empty()) {
+  if (std::string error = ReadConfigText(path, &text); !error.empty()) {
     if (text.size() > kConfigBytesMax) error = "the configuration file is larger than the limit of 1 MiB";
     errors->push_back({{}, error});
     return {};

@@ -7,7 +7,6 @@
 #include <cstring>
 #include <filesystem>
 #include <map>
-#include <system_error>
 
 #include "host/plugins/dist_lock.h"
 #include "kernel/plugin/loader.h"
@@ -19,9 +18,7 @@ namespace keyway {
 std::string FindInstallationRoot() {
   // The directory above the small archive may be /tmp, where any user could put a configuration.
   if (layout::IsStandaloneExecutable()) return "/usr/local";
-  std::error_code ignored;
-  const std::string root =
-      std::filesystem::read_symlink("/proc/self/exe", ignored).parent_path().parent_path();
+  const std::string root = layout::FindRunningFile().parent_path().parent_path();
   return root == "/" ? "" : root;
 }
 

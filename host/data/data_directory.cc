@@ -119,7 +119,9 @@ void DataDirectory::UndoFirstStart() const {
     const int lock = ::open((path + "/LOCK").c_str(), O_RDONLY | O_CLOEXEC);
     if (lock < 0) continue;
     locks.push_back(lock);
-    is_unused = is_unused && ::flock(lock, LOCK_EX | LOCK_NB) == 0;
+    // NFS refuses an exclusive lock on a file that is open for reading. A shared one also excludes a running plugin.
+    is_unused = is_unused && (::flock(lock, LOCK_EX | LOCK_NB) == 0 ||
+                              (errno == EBADF && ::flock(lock, LOCK_SH | LOCK_NB) == 0));
   }
   if (is_unused) {
     std::error_code ignored;

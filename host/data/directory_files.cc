@@ -5,6 +5,8 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include <cerrno>
+
 #include "keyway/entry_names.hpp"
 #include "layout/disk_files.h"
 #include "layout/engine_files.h"
@@ -37,7 +39,9 @@ std::vector<PluginDirectory> ListPluginDirectories(const Config& config,
 std::string DeletePluginEntries(const PluginDirectory& owner) {
   const std::filesystem::path directory = owner.path;
   const layout::OpenFile lock(directory / entry_names::kLock, O_RDONLY | O_NONBLOCK);
-  if (lock.get() >= 0 && ::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
+  // NFS refuses an exclusive lock on a file that is open for reading. A shared one also excludes a running plugin.
+  if (lock.get() >= 0 && ::flock(lock.get(), LOCK_EX | LOCK_NB) != 0 &&
+      (errno != EBADF || ::flock(lock.get(), LOCK_SH | LOCK_NB) != 0)) {
     return directory.string() + " is locked: another process uses this directory. Stop that process first";
   }
   std::error_code code;

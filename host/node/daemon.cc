@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/node/daemon.h"
 
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -65,6 +64,7 @@
 #include "host/plugins/traced_callbacks.h"
 #include "keyway/owner.hpp"
 #include "layout/programs.h"
+#include "process/runtime.h"
 
 namespace keyway {
 namespace {
@@ -78,15 +78,6 @@ constexpr std::chrono::milliseconds kReadinessPoll{5}, kActivePoll{200}, kQuietP
 constexpr char kNoMemoryHint[] = ". The node is out of memory. Give it more memory, or lower [cache] bytes";
 constexpr char kFullDiskHint[] =
     ". The disk is full: free space on that disk and start the node again. No acknowledged write was lost";
-
-// How many descriptors clients, members and files may have together: all that the system grants. The soft limit
-// is low only for the sake of programs that use select().
-uint64_t RaiseDescriptorLimit() {
-  rlimit limit{};
-  KW_CHECK(getrlimit(RLIMIT_NOFILE, &limit) == 0);
-  const rlimit most = {limit.rlim_max, limit.rlim_max};
-  return setrlimit(RLIMIT_NOFILE, &most) == 0 ? most.rlim_cur : limit.rlim_cur;
-}
 
 // Returns the advice that follows a failure's message. The other reasons have theirs in the message.
 const char* AdviceFor(FailureReason reason) {
@@ -249,7 +240,7 @@ class Daemon {
         {{"product", kProduct},
          {"name", config_.name},
          {"config", options_.config_file},
-         {"descriptors_max", RaiseDescriptorLimit()},
+         {"descriptors_max", process::ReadDescriptorLimit()},
          {"distribution", distribution.empty() ? "none" : distribution},
          {"plugins", DescribePlugins(*plugins)}});
     ReportMachineDefaults(&logger_, &metrics_);
@@ -491,6 +482,7 @@ class Daemon {
       if (!readiness->failure().empty()) return Fail(readiness->failure());
       quota_metrics_->Poll(node, clock_.MonoNs());
       thread_metrics_->Poll();
+      process::ReapOrphans();
       std::unique_lock lock(mutex_);
       const bool has_leader = __atomic_load_n(&node->state()->leader_lost_ns, __ATOMIC_RELAXED) == 0;
       const bool is_quiet = has_leader && !quota_metrics_->has_rules();

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/restart/restart_probe.h"
 
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -32,6 +31,7 @@
 #include "keyway/spawn.hpp"
 #include "layout/disk_files.h"
 #include "layout/programs.h"
+#include "process/scratch_file.h"
 
 namespace keyway {
 namespace {
@@ -114,8 +114,7 @@ RestartProbe::RestartProbe(const DaemonOptions& options, const Config& config, s
       launcher_inputs_(TakeQuotedWords(kLauncherInputsVariable).value_or(std::vector<std::string>())),
       directories_(ListPluginDirectories(config, plugins.PluginOptions())),
       was_root_(::geteuid() == 0) {
-  std::error_code ignored;
-  program_ = std::filesystem::read_symlink("/proc/self/exe", ignored);
+  program_ = layout::FindRunningFile();
   const std::string lock = FindInstallationRoot() + "/" + kDistLockPath;
   installation_ = {program_, FindPluginDirectory(), lock, lock + ".d"};
   if (!std::ranges::all_of(launcher_inputs_, CanBeReread)) launcher_arguments_.reset();
@@ -207,9 +206,9 @@ std::optional<RestartFault> RestartProbe::FindFault(std::string* options) const 
 std::optional<RestartFault> RestartProbe::RunCheck(const std::string& program,
                                                    const std::vector<std::string>& words,
                                                    const std::string& input, std::string* options) const {
-  const int input_file = ::memfd_create("keyway.toml", MFD_CLOEXEC),
-            error_file = ::memfd_create("errors", MFD_CLOEXEC),
-            output_file = ::memfd_create("options", MFD_CLOEXEC);
+  const int input_file = process::CreateScratchFile("keyway.toml"),
+            error_file = process::CreateScratchFile("errors"),
+            output_file = process::CreateScratchFile("options");
   const absl::Cleanup close_files = [=] {
     for (const int file : {input_file, error_file, output_file}) ::close(file);
   };

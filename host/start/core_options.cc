@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/start/core_options.h"
 
-#include <sys/random.h>
-
 #include <algorithm>
 #include <cstdint>
+#include <random>
 
 #include "host/common/environment.h"
 #include "host/common/generated_cluster.h"
@@ -19,9 +18,8 @@ namespace keyway {
 namespace {
 
 uint64_t RandomSeed() {
-  uint64_t seed = 0;
-  KW_CHECK(getrandom(&seed, sizeof seed, 0) == sizeof seed);
-  return seed;
+  std::random_device random;  // Unlike getrandom(), it has another source if a sandbox refuses the call.
+  return uint64_t{random()} << 32 | random();
 }
 
 }  // namespace

@@ -33,14 +33,15 @@ constexpr int kTraceFramesMax = 32;
 std::atomic<Logger*> last_logger{nullptr};
 constinit thread_local bool is_reporting_thread = false;
 
-// A damaged heap or a held lock can block a report, which must not keep the process alive.
-void AbortAfterDelay() {
+// A damaged heap or a held lock can block a report, which must not keep the process alive. Returns false if the system
+// grants no timer. The caller must then leave out the steps that can block.
+[[nodiscard]] bool AbortAfterDelay() {
   sigevent event = {};
   event.sigev_notify = SIGEV_SIGNAL;
   event.sigev_signo = SIGABRT;
   timer_t timer;
   const itimerspec delay = {.it_interval = {}, .it_value = {.tv_sec = 5, .tv_nsec = 0}};
-  if (timer_create(CLOCK_MONOTONIC, &event, &timer) == 0) timer_settime(timer, 0, &delay, nullptr);
+  return timer_create(CLOCK_MONOTONIC, &event, &timer) == 0 && timer_settime(timer, 0, &delay, nullptr) == 0;
 }
 
 // The recorded call names the culprit, unless the stack shows that it has passed control to another plugin's callback.
@@ -62,10 +63,11 @@ supervision::Culprit FindCulpritOnStack() {
 
 // The steps that may fail in a damaged process come last.
 void ReportFault(const supervision::Fault& fault) {
-  AbortAfterDelay();
+  const bool has_timer = AbortAfterDelay();
   const supervision::Culprit& culprit = fault.culprit;
   const Line verdict = supervision::DescribeFault(fault);
   WriteWithin(STDERR_FILENO, (Line(verdict) << "\n").text(), 100);
+  if (!has_timer) return;
   Line function;
   function << (culprit.is_own_thread ? "a thread started in " : "") << culprit.function->name;
   SaveFaultRecord(culprit.plugin, function.text().data(), fault.rule);
@@ -130,6 +132,7 @@ void EndForMemory(size_t bytes) {
   if (is_here) _exit(kExitNoMemory);  // Not even the line below found room.
   is_here = true;
   while (is_ending.exchange(true)) pause();  // Another thread is at it.
+  const bool has_timer = AbortAfterDelay();
   Line line;
   line << "out of memory";
   if (bytes != 0) line << ": " << bytes << " bytes were requested";
@@ -138,7 +141,7 @@ void EndForMemory(size_t bytes) {
   WriteWithin(STDERR_FILENO, line.text(), 100);
   // For who reads the log and not this line. It may take a little memory, which is mostly there: what failed
   // is mostly large.
-  if (Logger* const logger = last_logger.load()) {
+  if (Logger* const logger = last_logger.load(); logger != nullptr && has_timer) {
     Log(logger, KW_LOG_ERROR, "node_stopped",
         {{"code", kExitNoMemory}, {"reason", line.text().substr(0, reason_bytes)}});
   }

@@ -3,6 +3,8 @@
 // How keywayd, keywayctl and keyway-etcd find each other, and where a user gets a part that is missing.
 #pragma once
 
+#include <sys/auxv.h>
+
 #include <filesystem>
 #include <string>
 #include <string_view>
@@ -32,12 +34,23 @@ inline std::string AdviseOnMissingPlugin(std::string_view id) {
   return ". For " + std::string(id) + ", " + AdviseInstalling("keyway-" + std::string(id));
 }
 
+// Returns the absolute path of this process's executable, without links.
+inline std::filesystem::path FindRunningFile() {
+  std::error_code code;
+  std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", code);
+  if (!code) return self;
+  // Without /proc, as in a chroot, the path that was passed to exec() remains.
+  const auto* const started =
+      reinterpret_cast<const char*>(::getauxval(AT_EXECFN));  // NOLINT(performance-no-int-to-ptr)
+  return started == nullptr ? self : std::filesystem::canonical(started, code);
+}
+
 // Returns the file that contains the program `name`. Run it with `name` as argv[0], which selects the program in the portable
 // executable.
 inline std::string FindProgram(std::string_view name) {
   constexpr char kRunningFile[] = "/proc/self/exe";
   std::error_code ignored;
-  const std::filesystem::path self = std::filesystem::read_symlink(kRunningFile, ignored);
+  const std::filesystem::path self = FindRunningFile();
   if (!IsPortableExecutable()) return self.parent_path() / name;
   return std::filesystem::exists(self, ignored) ? self
                                                 : kRunningFile;  // An upgrade may have replaced the file.

@@ -13,6 +13,8 @@
 #include <exception>
 #include <new>
 
+#include "keyway/process.hpp"
+
 namespace keyway::supervision {
 namespace {
 
@@ -59,6 +61,14 @@ bool IsStackOverflow(const siginfo_t& info, [[maybe_unused]] const ucontext_t& c
 #endif
   const auto address = reinterpret_cast<uintptr_t>(info.si_addr);
   return info.si_signo == SIGSEGV && info.si_code > 0 && address + kNearBytes - top < 2 * kNearBytes;
+}
+
+// Returns whether an instruction has caused the signal, and will cause it again when the handler returns.
+bool RepeatsAfterReturn(const siginfo_t& info) {
+  const int number = info.si_signo;
+  if (info.si_code <= 0) return false;
+  return number == SIGSEGV || number == SIGILL || number == SIGFPE ||
+         (number == SIGBUS && info.si_code != BUS_MCEERR_AO);
 }
 
 void HandleFatalSignal(int number, siginfo_t* info, void* context) {
@@ -152,7 +162,12 @@ void ForwardSignal(const struct sigaction& previous, int number, siginfo_t* info
     return;
   }
   sigaction(number, &previous, nullptr);
-  raise(number);
+  if (previous.sa_handler != SIG_DFL && previous.sa_handler != SIG_IGN) {
+    raise(number);
+    return;
+  }
+  // Process 1 of a container ignores raise(). Only a repeated fault of the processor ends it with a core file.
+  if (getpid() != 1 || !RepeatsAfterReturn(*info)) EndBySignal(number);
 }
 
 }  // namespace keyway::supervision

@@ -67,7 +67,8 @@ void CheckExit(const char* function, int status);
 // Declares that the calling thread ends the process on the host's behalf, even during a plugin's call.
 void AllowExit();
 
-// Continues a signal with the action that preceded the caller's handler.
+// Continues a signal with the action that preceded the caller's handler. The default action ends the process, also as process 1
+// of a container.
 void ForwardSignal(const struct sigaction& previous, int number, siginfo_t* info, void* context);
 
 }  // namespace keyway::supervision

@@ -8,6 +8,7 @@
 #include <random>
 
 #include "bench.h"
+#include "keyway/process.hpp"
 #include "node_process.h"
 #include "options_file.h"
 #include "runner.h"
@@ -143,4 +144,7 @@ int Main(int argc, char** argv) {
 }  // namespace
 }  // namespace keyway::validator
 
-int main(int argc, char** argv) { return keyway::validator::Main(argc, argv); }
+int main(int argc, char** argv) {
+  keyway::PrepareProcess();
+  return keyway::validator::Main(argc, argv);
+}

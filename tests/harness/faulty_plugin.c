@@ -3,7 +3,7 @@
  * A plugin of any kind that fails on request. INTERFACE and VERSION are defined by the build, and these variables of the
  * environment select the failure:
  *
- *   FAULT       crash, overflow, exit, _exit, pthread_exit or hang
+ *   FAULT       crash, overflow, abort, damage, exit, _exit, pthread_exit or hang
  *   FAULT_SITE  table (any function of the interface), load, start, thread, done, deliver, timer or completion
  *   FAULT_FILE  if it is set, the plugin works unless this file exists
  *
@@ -44,6 +44,14 @@ void FailAt(const char* site) {
   if (!is_set("FAULT_SITE", site) || !is_armed()) return;
   if (is_set("FAULT", "crash")) *missing = 1;
   if (is_set("FAULT", "overflow")) descend(0);
+  if (is_set("FAULT", "abort")) abort();
+  if (is_set("FAULT", "damage")) {
+    /* The C library aborts while it holds the heap's lock, so the report blocks. */
+    static volatile size_t block_bytes = 5000;
+    char* volatile block = malloc(block_bytes);
+    memset(block, 'x', block_bytes + 16);
+    free(block);
+  }
   if (is_set("FAULT", "exit")) exit(0);
   if (is_set("FAULT", "_exit")) _exit(0);
   if (is_set("FAULT", "pthread_exit")) pthread_exit(NULL);

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // keywayctl: the entry. Parses the line, then runs the command that was named.
-#include <signal.h>
-
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
@@ -15,6 +13,8 @@
 #include "cli/etcd_names.h"
 #include "cli/flag_values.h"
 #include "keyway/build_info.h"
+#include "keyway/process.hpp"
+#include "process/runtime.h"
 #include "output/output.h"
 #include "output/progress.h"
 #include "cli/password.h"
@@ -265,10 +265,13 @@ int Run(const Arguments& words) {
 }  // namespace keyway::ctl
 
 int main(int argc, char** argv) {
-  signal(SIGPIPE, SIG_IGN);  // A connection that ends is an error with words.
-  try {
-    return keyway::ctl::Run({argv + 1, argv + argc});
-  } catch (const std::exception& error) {  // The standard library reports file system errors this way.
-    return keyway::ctl::Fail(keyway::ctl::kError, error.what());
-  }
+  keyway::PrepareProcess();
+  keyway::process::MakeStandardStreamsBlocking();
+  return keyway::process::RunProgram([=] {
+    try {
+      return keyway::ctl::Run({argv + 1, argv + argc});
+    } catch (const std::exception& error) {  // The standard library reports file system errors this way.
+      return keyway::ctl::Fail(keyway::ctl::kError, error.what());
+    }
+  });
 }

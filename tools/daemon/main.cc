@@ -28,6 +28,8 @@
 #include "tools/daemon/static_plugins.h"
 #include "host/plugins/host_services.h"
 #include "keyway/build_info.h"
+#include "keyway/process.hpp"
+#include "process/runtime.h"
 
 namespace {
 
@@ -188,23 +190,17 @@ int MainOfLauncher(const char* program, keyway::StartUndo* undo) {
 int RestartInPlace(char** argv, std::vector<char*> environment) {
   alarm(0);
   environment.push_back(nullptr);
-  std::string program(4096, '\0');
-  if (readlink("/proc/self/exe", program.data(), program.size() - 1) > 0)
-    execve(program.c_str(), argv, environment.data());
+  execve(keyway::layout::FindRunningFile().c_str(), argv, environment.data());
   std::fprintf(stderr, "keywayd: cannot restart itself: %s. Start it again.\n", std::strerror(errno));
   return keyway::kExitRuntime;
 }
 
-}  // namespace
-
-int main(int argc, char** argv) {
-  if (argc > 1 && std::strcmp(argv[1], "--etcd-flags") == 0) return StartWithEtcdFlags(argv + 1);
+int RunServer(int argc, char** argv) {
   // Else blocks that were freed are merged all at once when a large one is asked for: 40 ms in one turn of the core
   // thread, after a delete of 300,000 keys.
   mallopt(M_MXFAST, 0);
   keyway::ConfigureAllocator();
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
-  keyway::BlockSignals();
   keyway::RegisterStaticPlugins();
   umask(077);  // Plugins write what all clients store; not each of them chooses the mode of its files.
   keyway::StartUndo undo = keyway::StartUndo::Import();
@@ -218,4 +214,12 @@ int main(int argc, char** argv) {
   if (code == keyway::kRestartInPlace) code = RestartInPlace(argv, environment);
   // Libraries are never unloaded, and their static destructors have nothing to save.
   _exit(code);
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  keyway::PrepareProcess(keyway::kAwaitedSignals);
+  if (argc > 1 && std::strcmp(argv[1], "--etcd-flags") == 0) return StartWithEtcdFlags(argv + 1);
+  return keyway::process::RunProgram([=] { return RunServer(argc, argv); });
 }

@@ -6,6 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <atomic>
+#include <chrono>
+#include <mutex>
 #include <string>
 #include <thread>
 
@@ -58,17 +61,12 @@ void Wait(Logger* logger, int limit_s, const std::function<void()>& on_terminate
   }
 }
 
-}  // namespace
+// It is the time at which the last guard ends the process.
+std::atomic<std::chrono::steady_clock::time_point> deadline = std::chrono::steady_clock::time_point::max();
 
-void BlockSignals() {
-  // SIGALRM is the last guard's clock.
-  const sigset_t signals = SetOf({SIGTERM, SIGINT, SIGHUP, SIGALRM});
-  KW_CHECK(pthread_sigmask(SIG_BLOCK, &signals, nullptr) == 0);
-  // A closed connection or log pipe is an error of its write, not the end of the node.
-  struct sigaction ignore = {};
-  ignore.sa_handler = SIG_IGN;
-  KW_CHECK(sigaction(SIGPIPE, &ignore, nullptr) == 0);
-}
+bool IsDeadlineOver() { return std::chrono::steady_clock::now() >= deadline.load(); }
+
+}  // namespace
 
 void WatchSignals(Logger* logger, int limit_s, std::function<void()> on_terminate,
                   std::function<void()> maybe_on_reload) {
@@ -82,7 +80,8 @@ void StartLastGuard(std::function<void()> tell) {
   std::thread([tell = std::move(tell)] {
     pthread_setname_np(pthread_self(), "last-guard");
     const sigset_t clock = SetOf({SIGALRM});
-    WaitFor(clock);
+    // Another process may send the signal too, and a parent may have left its own alarm running.
+    while (WaitFor(clock) != SIGALRM || !IsDeadlineOver()) continue;
     supervision::AllowExit();
     MarkReportingThread();
     struct sigaction end = {};
@@ -96,9 +95,12 @@ void StartLastGuard(std::function<void()> tell) {
 }
 
 void EndWithin(int limit_s) {
-  const auto limit = static_cast<unsigned>(limit_s);
-  const unsigned left = alarm(limit);
-  if (left != 0 && left < limit) alarm(left);
+  static std::mutex mutex;
+  const std::lock_guard lock(mutex);
+  const auto end = std::chrono::steady_clock::now() + std::chrono::seconds(limit_s);
+  if (end >= deadline.load()) return;
+  deadline = end;
+  alarm(static_cast<unsigned>(limit_s));
 }
 
 }  // namespace keyway

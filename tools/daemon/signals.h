@@ -5,14 +5,16 @@
 // out, a plugin's stop, a thread at a disk that does not answer, who reads the log, the process ends in time.
 #pragma once
 
+#include <csignal>
 #include <functional>
+#include <initializer_list>
 
 #include "kernel/base/log.h"
 
 namespace keyway {
 
-// Blocks the signals in this thread and in all that it starts. Call first in main().
-void BlockSignals();
+// These signals must be blocked in all threads. SIGALRM is the last guard's clock.
+inline constexpr std::initializer_list<int> kAwaitedSignals = {SIGTERM, SIGINT, SIGHUP, SIGALRM};
 
 // Starts the thread that waits for them, for the rest of the process. `on_terminate` runs there once, at
 // the first SIGTERM or SIGINT. After it the process ends by itself, or at once with status 1: at the

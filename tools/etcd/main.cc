@@ -29,6 +29,8 @@
 #include "host/common/installation.h"
 #include "host/common/restart_check.h"
 #include "keyway/build_info.h"
+#include "keyway/process.hpp"
+#include "process/runtime.h"
 #include "restart_check.h"
 #include "subprocess.h"
 #include "text/calendar_time.h"
@@ -379,11 +381,12 @@ int Main(int argc, char** argv) {
 }  // namespace keyway::etcd_flags
 
 int main(int argc, char** argv) {
+  keyway::PrepareProcess();
   if (argc > 0 && std::filesystem::path(argv[0]).filename() == keyway::etcd_flags::kEntryPointName) {
     return keyway::etcd_flags::RunEntryPoint({argv + 1, argv + argc});
   }
   keyway::etcd_flags::EnterEtcdVolume();
-  // As process 1 of a container, this program would otherwise ignore these signals while it waits for discovery.
+  // A stop while this program waits for discovery is no failure.
   for (const int number : {SIGTERM, SIGINT}) std::signal(number, [](int) { _exit(0); });
-  return keyway::etcd_flags::Main(argc, argv);
+  return keyway::process::RunProgram([=] { return keyway::etcd_flags::Main(argc, argv); });
 }

@@ -1,19 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "subprocess.h"
 
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
-#include <csignal>
 #include <cstring>
 #include <utility>
 
 #include "keyway/spawn.hpp"
 #include "layout/disk_files.h"
 #include "layout/programs.h"
+#include "process/scratch_file.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -44,9 +43,8 @@ ProgramResult RunSibling(const std::string& program, std::vector<std::string> ar
                          std::vector<std::string> environment, const std::string& input) {
   const std::string path = SiblingPath(program);
   arguments.insert(arguments.begin(), program);
-  std::signal(SIGCHLD, SIG_DFL);  // An inherited SIG_IGN would discard the exit status.
-  const int output = memfd_create("output", MFD_CLOEXEC), errors = memfd_create("errors", MFD_CLOEXEC);
-  const int input_file = memfd_create("input", MFD_CLOEXEC);
+  const int output = process::CreateScratchFile("output"), errors = process::CreateScratchFile("errors");
+  const int input_file = process::CreateScratchFile("input");
   const bool has_input = layout::WriteAll(input_file, input) && lseek(input_file, 0, SEEK_SET) == 0;
   int failure = output < 0 || errors < 0 || !has_input ? errno : 0;
   fchmod(input_file, 0600);  // keywayd checks a file that the owner of the data can read as that user.

@@ -133,7 +133,7 @@ std::string BackupFile::Map(int file) {
   std::string error;
   if (::fstat(file, &status) != 0 || !S_ISREG(status.st_mode)) {
     error = path_ + " is not a regular file";
-  } else if (::flock(file, LOCK_SH | LOCK_NB) != 0) {
+  } else if (::flock(file, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK) {  // etcd cannot run without locks.
     error =
         path_ + " is in use by a running etcd. Stop it first, or back it up with `keywayctl snapshot save`";
   } else if (status.st_size == 0) {

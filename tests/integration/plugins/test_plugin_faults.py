@@ -3,6 +3,7 @@
 
 import contextlib
 import dataclasses
+import errno
 import pathlib
 import re
 import signal
@@ -12,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from harness import sandbox
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.doctor import wait_for_doctor
@@ -77,6 +79,7 @@ PLACES = {
 FAULTS = {
     "crash": (r"crashed with SIGSEGV \(rule no-crash\)", -signal.SIGSEGV),
     "overflow": (r"overflowed the stack and crashed with SIGSEGV \(rule no-crash\)", -signal.SIGSEGV),
+    "abort": (r"crashed with SIGABRT \(rule no-crash\)", -signal.SIGABRT),
     "exit": (r"called exit\(0\) \(rule no-crash\)", BROKEN_PLUGIN),
     "_exit": (r"called _exit\(0\) \(rule no-crash\)", BROKEN_PLUGIN),
     "hang": (r"has not returned for \d+ ms \(rule within-the-deadline\)", BROKEN_PLUGIN),
@@ -90,12 +93,23 @@ SAMPLE = {
     ("thread", "overflow", "off"),
     ("recorder", "hang", "off"),
 }
+SAMPLE_OF_PROCESS_ONE = {
+    ("storage", "crash", "off"),
+    ("thread", "abort", "off"),
+    ("api", "exit", "off"),
+    ("admission", "hang", "off"),
+}
+# Process 1 cannot send itself a fatal signal, and exits with the status that a shell reports for it.
+ABORTED_PROCESS_ONE = 128 + signal.SIGABRT
 
 
 def list_rows() -> Iterator[Any]:
     for row in ((place, fault, level) for place in PLACES for fault in FAULTS for level in ("off", "cheap")):
         if row[2] == "off" or row[1] in {"crash", "hang"}:
-            yield pytest.param(*row, marks=pytest.mark.slow if row in SAMPLE else pytest.mark.release)
+            for process, sample in (("child", SAMPLE), ("init", SAMPLE_OF_PROCESS_ONE)):
+                yield pytest.param(
+                    *row, process, marks=pytest.mark.slow if row in sample else pytest.mark.release
+                )
 
 
 def make_node(make_cluster: Any, folder: pathlib.Path, place: Place, *variables: str, **options: Any) -> Any:
@@ -125,19 +139,37 @@ def provoke(node: Any, place: Place) -> int:
     return int(node.wait_exit())
 
 
-@pytest.mark.parametrize(("name", "fault", "level"), list(list_rows()))
+@pytest.mark.parametrize(("name", "fault", "level", "process"), list(list_rows()))
 def test_the_culprit_is_named(
-    make_cluster: Any, tmp_path: pathlib.Path, name: str, fault: str, level: str
+    make_cluster: Any, tmp_path: pathlib.Path, name: str, fault: str, level: str, process: str
 ) -> None:
     place, (verdict, status) = PLACES[name], FAULTS[fault]
     variables = [f"FAULT={fault}", *(["FAULT_IN_POLICY=1"] if name == "policy" else [])]
     deadlines = [f'{place.deadline} = "3s"'] if fault == "hang" else []
-    node = make_node(make_cluster, tmp_path, place, *variables, check=level, check_options=deadlines).launch()
+    node = make_node(make_cluster, tmp_path, place, *variables, check=level, check_options=deadlines)
+    if process == "init":
+        node.wrapper = [*sandbox.make_process_one(), *node.wrapper]
+        status = ABORTED_PROCESS_ONE if fault == "abort" else status
 
-    assert provoke(node, place) == status, node.log()
+    assert provoke(node.launch(), place) == status, node.log()
     line = rf"(?m)^plugin faulty broke the contract: {place.function} {verdict}; plugin version 1\.2\.3$"
     assert re.search(line, node.log()), node.log()
     assert re.search(r"plugin_broke_contract .* plugin=faulty .* version=1\.2\.3", node.log()), node.log()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_timers", [True, False])
+def test_process_one_ends_although_a_damaged_heap_blocks_the_report(
+    make_cluster: Any, tmp_path: pathlib.Path, has_timers: bool
+) -> None:
+    place = PLACES["admission"]
+    node = make_node(make_cluster, tmp_path, place, "FAULT=damage", check="off")
+    node.wrapper = [*sandbox.make_process_one(), *node.wrapper]
+    if not has_timers:
+        node.wrapper += sandbox.refuse_calls(errno.EAGAIN, "timer_create")
+
+    assert provoke(node.launch(), place) == ABORTED_PROCESS_ONE, node.log()
+    assert "plugin faulty broke the contract: admission.admit crashed with SIGABRT" in node.log()
 
 
 @pytest.mark.slow

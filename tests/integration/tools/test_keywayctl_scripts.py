@@ -133,7 +133,7 @@ def test_passwords_come_from_a_pipe(node):
     for text in ("of root", "of root\n", " of root \r\nrest\n"):
         assert ctl(node, "--user=root", "put", "k", "v", stdin=text) == "OK\n"
     assert ctl(node, "--user=root", "txn", stdin="of root\n" + transaction).startswith("SUCCESS")
-    assert ctl(node, "--user=root", "lock", "l", "cat", stdin="of root\nrest\n") == "rest\n"
+    assert ctl(node, "--user=root", "lock", "l", "cat", stdin="of root\nrest\n") == ""
     ctl(
         node,
         "--user=root",

@@ -11,6 +11,7 @@
 #include <mutex>
 
 #include "cli/flag_values.h"
+#include "keyway/process.hpp"
 #include "keyway/text_file.hpp"
 
 namespace keyway::ctl {
@@ -31,8 +32,7 @@ termios shown;  // How the terminal is when it shows what is typed.
 // Ctrl-C at the prompt: the shell behind it would go on without an echo.
 void OnStop(int signal) {
   tcsetattr(STDIN_FILENO, TCSANOW, &shown);
-  std::signal(signal, SIG_DFL);
-  std::raise(signal);
+  EndBySignal(signal);
 }
 
 }  // namespace

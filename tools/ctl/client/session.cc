@@ -36,7 +36,7 @@ Interrupts::Interrupts() {
 Interrupts::~Interrupts() { close(descriptor_); }
 
 void Interrupts::IncludeChildren() const {
-  std::signal(SIGCHLD, SIG_DFL);  // The kernel discards a child's exit status while SIGCHLD is ignored.
+  std::signal(SIGINT, SIG_DFL);  // As under etcdctl, the command does not inherit an ignored SIGINT.
   const sigset_t received = MakeInterruptSet(true);
   signalfd(descriptor_, &received, 0);
 }

@@ -294,7 +294,7 @@ void AddLockCommands(Command* root, const Context* context) {
                                   [=](const Arguments& words) { return RunLock(*context, *ttl_s, words); });
   lock->Add("ttl", ttl_s.get(), "Seconds until the lock is released if keywayctl dies. 0 means 60.")
       ->SetUnit(NumberUnit::kSeconds);
-  lock->Explain("The command runs with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.");
+  lock->Explain("The command runs with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment, and without standard input.");
   auto is_listening = std::make_shared<bool>(false);
   root->Add("elect <election-name> [proposal]", "Campaign in an election, or observe its leader",
             [=](const Arguments& words) { return RunElect(*context, *is_listening, words); })

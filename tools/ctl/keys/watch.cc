@@ -202,8 +202,8 @@ void AddWatchCommand(Command* root, const Context* context) {
                 });
   (*self)->Explain(
       "A command after \"--\" runs once for each event, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE, "
-      "ETCD_WATCH_EVENT_TYPE\nand ETCD_WATCH_REVISION in its environment. Without <key>, the watch uses "
-      "ETCDCTL_WATCH_KEY and\nETCDCTL_WATCH_RANGE_END.");
+      "ETCD_WATCH_EVENT_TYPE\nand ETCD_WATCH_REVISION in its environment, and without standard input. Without <key>, "
+      "the watch uses\nETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END.");
   flags->AddTo(*self);
 }
 

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // defrag --data-dir, --config: replaces the store of a stopped member with a compact copy (rewrite.h).
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -20,6 +19,7 @@
 #include "offline/member_files.h"
 #include "output/output.h"
 #include "offline/rewrite.h"
+#include "process/scratch_file.h"
 
 namespace keyway::ctl {
 namespace {
@@ -35,11 +35,11 @@ absl::StatusOr<MemberSummary> ReadMember(const std::string& data_directory, cons
   if (const std::string error = ConfigOfDirectory(data_directory, &text); !error.empty()) {
     return absl::FailedPreconditionError(error);
   }
-  const int file = ::memfd_create("keyway.toml", MFD_CLOEXEC);
+  const int file = process::CreateScratchFile("keyway.toml");
   if (file < 0 || ::write(file, text.data(), text.size()) != static_cast<ssize_t>(text.size())) {
-    return absl::ErrnoToStatus(errno, "memfd_create");
+    return absl::ErrnoToStatus(errno, "cannot write a temporary configuration");
   }
-  auto member = ReadMemberSummary("/proc/self/fd/" + std::to_string(file));
+  auto member = ReadMemberSummary(process::FormatDescriptorPath(file));
   ::close(file);
   return member;
 }

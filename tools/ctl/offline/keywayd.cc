@@ -2,7 +2,6 @@
 #include "offline/keywayd.h"
 
 #include <fcntl.h>
-#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -15,6 +14,7 @@
 
 #include "keyway/spawn.hpp"
 #include "layout/programs.h"
+#include "process/scratch_file.h"
 
 namespace keyway::ctl {
 
@@ -48,11 +48,12 @@ std::string Keywayd::Start(std::vector<std::string> words) {
 }
 
 std::string Keywayd::StartWith(const std::string& config, std::vector<std::string> words) {
-  const int file = ::memfd_create("keyway.toml", 0);  // The child has it, too.
+  const int file = process::CreateScratchFile("keyway.toml");
   if (file < 0 || ::write(file, config.data(), config.size()) != static_cast<ssize_t>(config.size())) {
-    return std::string("memfd_create: ") + std::strerror(errno);
+    return std::string("cannot write a temporary configuration: ") + std::strerror(errno);
   }
-  words.insert(words.end(), {"--config", "/proc/self/fd/" + std::to_string(file)});
+  ::fcntl(file, F_SETFD, 0);  // The child inherits it.
+  words.insert(words.end(), {"--config", process::FormatDescriptorPath(file)});
   std::string error = Start(std::move(words));
   ::close(file);
   return error;

@@ -13,6 +13,7 @@
 #include "keyway/spawn.hpp"
 #include "layout/programs.h"
 #include "output/output.h"
+#include "process/runtime.h"
 
 namespace keyway::ctl {
 namespace {
@@ -21,6 +22,7 @@ namespace fs = std::filesystem;
 
 // Becomes another program.
 int Become(const std::string& program, const Arguments& words, const std::string& advice) {
+  process::RestoreInheritedLimits();
   execvp(program.c_str(), MakeArgumentList(words).data());
   return Fail(kError, "cannot run " + program + ": " + std::strerror(errno) + ". " + advice);
 }

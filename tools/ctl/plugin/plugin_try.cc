@@ -13,6 +13,7 @@
 #include "host/common/installation.h"
 #include "keyway/spawn.hpp"
 #include "layout/programs.h"
+#include "process/runtime.h"
 #include "sdk/validator/flags.h"
 
 namespace keyway::ctl {
@@ -45,6 +46,7 @@ int Run(validator::Flags* flags, bool is_bench, const Arguments& files) {
   // The directory of the small archive's program may be /tmp.
   const std::filesystem::path self = layout::IsStandaloneExecutable() ? FindInstallationRoot() + "/bin/keywayctl"
                                                                       : layout::FindProgram("keywayctl");
+  process::RestoreInheritedLimits();
   ::execv((self.parent_path() / kProgram).c_str(), arguments.data());
   ::execvp(kProgram, arguments.data());
   const std::string reason = std::strerror(errno);

@@ -128,7 +128,6 @@ int RunTestServer(const Arguments& words, int64_t port) {
   sigset_t signals;
   sigemptyset(&signals);
   for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGCHLD}) sigaddset(&signals, number);
-  ::signal(SIGCHLD, SIG_DFL);  // If the parent ignores it, the node's end would go unnoticed.
   ::sigprocmask(SIG_BLOCK, &signals, nullptr);
   const int descriptor = ::signalfd(-1, &signals, SFD_CLOEXEC);
   if (descriptor < 0) return Fail(kError, std::string("cannot watch signals: ") + std::strerror(errno));

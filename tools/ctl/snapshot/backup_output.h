@@ -24,6 +24,7 @@
 #include "cli/command.h"
 #include "cli/context.h"
 #include "backup/read/remote_backup.h"
+#include "keyway/process.hpp"
 #include "layout/disk_files.h"
 
 namespace keyway::ctl {
@@ -94,7 +95,9 @@ class BackupOutput {
       part_ = file_ + "." + PaddedHexId(name_) + ".part";
       descriptor_ = ::open(part_.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     }
-    if (descriptor_ < 0 || !LockPart(descriptor_, F_OFD_SETLKW)) return Why(part_);
+    if (descriptor_ < 0) return Why(part_);
+    // On a file system without locks, TakeUp() in another process cannot get the lock either.
+    (void)LockPart(descriptor_, F_OFD_SETLKW);
     is_part_there_ = true;
     RemoveWhenStopped();
     return "";
@@ -142,8 +145,7 @@ class BackupOutput {
     const char* const part = stopped_part_;
     if (part != nullptr && stop_leaves_part_) (void)!::write(2, kNote, sizeof kNote - 1);
     if (part != nullptr && !stop_leaves_part_) ::unlink(part);
-    std::signal(signal, SIG_DFL);
-    std::raise(signal);
+    EndBySignal(signal);
   }
 
   static constexpr size_t kDirtyBytesMax = 8 << 20;

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "adoption/check.h"
 
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include <cmath>
@@ -16,6 +15,7 @@
 #include "adoption/running_members.h"
 #include "base_file.h"
 #include "layout/disk_files.h"
+#include "process/scratch_file.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -42,10 +42,10 @@ std::string DescribeDowntime(const StoreEstimate& store, const ImportedData& dat
 }
 
 absl::StatusOr<MemberSummary> SummarizePlan(const Plan& plan) {
-  const int file = ::memfd_create("keyway.toml", MFD_CLOEXEC);
-  if (file < 0) return absl::ErrnoToStatus(errno, "cannot hold the configuration in memory");
+  const int file = process::CreateScratchFile("keyway.toml");
+  if (file < 0) return absl::ErrnoToStatus(errno, "cannot create a temporary file for the configuration");
   layout::WriteAll(file, plan.toml);
-  absl::StatusOr<MemberSummary> member = ReadMemberSummary(absl::StrCat("/proc/self/fd/", file));
+  absl::StatusOr<MemberSummary> member = ReadMemberSummary(process::FormatDescriptorPath(file));
   ::close(file);
   return member;
 }
