@@ -30,7 +30,7 @@ def set_cost(node, cost):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("clients", "cost", "short_ttl_s"), [(200, 8, 9), pytest.param(2000, 10, 60, marks=pytest.mark.release)]
+    ("clients", "cost", "short_ttl_s"), [(200, 8, 6), pytest.param(2000, 10, 60, marks=pytest.mark.release)]
 )
 def test_all_clients_resume_their_watches_after_a_restart(
     clients, cost, short_ttl_s, make_cluster, need, tmp_path
