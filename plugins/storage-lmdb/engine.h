@@ -70,6 +70,14 @@ struct Cursor {
   Prefetcher prefetcher;
 };
 
+// The unfinished file of rewrite.cc. It has the tables below `table`, and the keys of that table up to `last_key`.
+struct Copy {
+  std::shared_ptr<DataFile> file;
+  uint32_t table = 0;
+  std::string last_key;
+  int failure = 0;  // A result of LMDB.
+};
+
 // All functions return a code and fill `error`. Threads as in keyway/kv_store.h.
 class Engine {
  public:
@@ -113,14 +121,6 @@ class Engine {
   struct Job {
     std::string directory;  // Of a checkpoint; empty: reclaim.
     kw_completion* completion;
-  };
-
-  // The unfinished file of rewrite.cc. It has the tables below `table`, and the keys of that table up to `last_key`.
-  struct Copy {
-    std::shared_ptr<DataFile> file;
-    uint32_t table = 0;
-    std::string last_key;
-    int failure = 0;  // A result of LMDB.
   };
 
   // open.cc
