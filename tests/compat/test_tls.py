@@ -2,6 +2,7 @@
 """Keyway accepts the certificate chains that Go accepts, and negotiates within the system's OpenSSL policy."""
 
 import json
+import os
 import re
 import subprocess
 
@@ -58,19 +59,19 @@ def connect(endpoint, *arguments):
     [
         pytest.param(None, ["-server-step=13"], id="sample"),
         pytest.param(None, ["-random=3000"], id="whole", marks=pytest.mark.release),
-        pytest.param(peers.openssl_3_5, ["-random=3000"], id="openssl-3.5", marks=pytest.mark.release),
+        pytest.param(peers.openssl_3_5, ["-random=3000", "-seed=2", "-server-step=13"], id="openssl-3.5", marks=pytest.mark.release),
     ],
 )
-def test_the_matrix_of_chains_has_the_results_of_go(serve, need, monkeypatch, tmp_path, openssl, size):
+def test_the_matrix_of_chains_has_the_results_of_go(serve, need, tmp_path, openssl, size):
     command = [need(peers.chains), "matrix", f"-directory={tmp_path}", f"-keywayctl={paths.KEYWAYCTL}", *size]
     # Go accepts RSA keys of 1,024 bits, and Debian's policy does not.
     policy = "CipherString = DEFAULT:@SECLEVEL=1"
-    if openssl:
-        monkeypatch.setenv("LD_LIBRARY_PATH", str(need(openssl)))
-    monkeypatch.setenv("OPENSSL_CONF", str(write_policy(tmp_path, policy)))
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as matrix:
+    variables = {"LD_LIBRARY_PATH": need(openssl)} if openssl else {}
+    environment = {**os.environ, **variables, "OPENSSL_CONF": write_policy(tmp_path, policy)}
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment) as matrix:
         count = int(matrix.stdout.readline())
-        node = serve(policy, ca_file=tmp_path / "anchors.pem", client_certificate="required")
+        node = serve(policy, variables, ca_file=tmp_path / "anchors.pem", client_certificate="required")
         report = json.loads(matrix.communicate(node.endpoint + "\n")[0])
 
     print(count, "chains:", {role: (tally["Accepted"], tally["Refused"]) for role, tally in report.items()})

@@ -137,14 +137,21 @@ func generateMatrix(seed uint64, randomCount int) matrix {
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	for i := range randomCount {
-		// Policies matter only in combination with each other.
-		s, choices, count := shapes[random.IntN(len(shapes))], traits, 2
 		if i%2 == 0 {
-			s, choices, count = []shape{intermediate, twoIntermediates}[i/2%2], listPolicyTraits(), 5
+			added := m.add(shapes[random.IntN(len(shapes))])
+			for range 2 {
+				added.vary(random.IntN(len(added.varied)), traits[random.IntN(len(traits))])
+			}
+			continue
 		}
-		added := m.add(s)
-		for range count {
-			added.vary(random.IntN(len(added.varied)), choices[random.IntN(len(choices))])
+		// Policy rules matter only in combination, and if every certificate has a policy.
+		added, choices := m.add(twoIntermediates), listPolicyTraits()
+		added.varied = list{added.presented[0], added.varied[0], added.varied[1]}
+		for position := range added.varied {
+			added.vary(position, choices[random.IntN(3)])
+		}
+		for range 3 {
+			added.vary(random.IntN(3), choices[4+random.IntN(len(choices)-4)])
 		}
 	}
 	return m

@@ -190,6 +190,9 @@ func listPolicyTraits() []trait {
 		withExtension("policy required", policyConstraints, true, sequence(tagged(0, []byte{0}))),
 		withExtension("policy required later", policyConstraints, true, sequence(tagged(0, []byte{2}))),
 		withExtension("policy 1 mapped to 2", policyMappings, true, mapping(oid{1, 2, 1})),
+		withExtension("any policy mapped", policyMappings, false, mapping(oid{2, 5, 29, 32, 0})),
+		withExtension("policy required, mapping inhibited", policyConstraints, true, sequence(tagged(0, []byte{0}), tagged(1, []byte{0}))),
+		withExtension("any policy inhibited later", inhibitAnyPolicy, true, encode(1)),
 		withExtension("any policy inhibited", inhibitAnyPolicy, true, encode(0)),
 	}
 }

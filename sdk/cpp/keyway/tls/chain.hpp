@@ -158,25 +158,11 @@ inline Verification CheckNameConstraints(Chain chain) {
   return Accept();
 }
 
-// Any policy is acceptable, so only a chain with policy constraints or mappings can fail (RFC 5280, 6.1).
 inline Verification CheckPolicies(Chain chain) {
-  if (std::ranges::none_of(chain.first(chain.size() - 1), &ParsedCertificate::has_policy_rules))
-    return Accept();
-  STACK_OF(X509)* const certificates = sk_X509_new_null();
-  STACK_OF(ASN1_OBJECT)* const acceptable = sk_ASN1_OBJECT_new_null();
-  X509_POLICY_TREE* tree = nullptr;
-  int is_required = 0;
-  const bool is_valid =
-      std::ranges::all_of(chain,
-                          [&](const auto* link) { return sk_X509_push(certificates, link->x509) > 0; }) &&
-      sk_ASN1_OBJECT_push(acceptable, OBJ_nid2obj(NID_any_policy)) > 0 &&
-      X509_policy_check(&tree, &is_required, certificates, acceptable, 0) == X509_PCY_TREE_VALID;
-  X509_policy_tree_free(tree);
-  sk_ASN1_OBJECT_free(acceptable);
-  sk_X509_free(certificates);
-  return is_valid ? Accept()
-                  : Reject(X509_V_ERR_NO_EXPLICIT_POLICY, chain[0]->x509,
-                           "the chain violates its policy constraints");
+  std::vector<const PolicyFields*> downwards;
+  for (size_t depth = chain.size() - 1; depth-- > 0;) downwards.push_back(&chain[depth]->policy);
+  if (ArePoliciesValid(downwards)) return Accept();
+  return Reject(X509_V_ERR_NO_EXPLICIT_POLICY, chain[0]->x509, "the chain violates its policy constraints");
 }
 
 // Every CRL that the issuer signed counts, whatever its dates, its scope and the issuer's key usage. A CA without a CRL

@@ -11,10 +11,12 @@
 #include <memory>
 #include <optional>
 #include <set>
+#include <string>
 #include <string_view>
 #include <vector>
 
 #include "keyway/tls/alternative_names.hpp"
+#include "keyway/tls/policies.hpp"
 #include "keyway/tls/x509.hpp"
 
 namespace keyway::tls::detail {
@@ -122,13 +124,13 @@ struct ParsedCertificate {
     }
     if (X509_get_version(x509) != X509_VERSION_3) return;
     is_ca = false;
-    std::set<std::string_view> seen;
+    policy.is_self_issued = DerOf(X509_get_subject_name(x509)) == DerOf(X509_get_issuer_name(x509));
+    std::set<std::string> seen;
     for (int i = 0; i < X509_get_ext_count(x509) && defect.empty(); ++i) {
       // OpenSSL 3 declares the getters of an extension without const.
       auto* const extension = const_cast<X509_EXTENSION*>(X509_get_ext(x509, i));
       const ASN1_OBJECT* const id = X509_EXTENSION_get_object(extension);
-      const bool is_new =
-          seen.emplace(reinterpret_cast<const char*>(OBJ_get0_data(id)), OBJ_length(id)).second;
+      const bool is_new = seen.insert(EncodeOid(id)).second;
       if (is_new && ReadExtension(extension)) continue;
       char name[80] = "";
       OBJ_obj2txt(name, sizeof name, id, 0);
@@ -144,11 +146,11 @@ struct ParsedCertificate {
       true;  // A certificate of version 1 has no basic constraints, and can be a CA only as a trust anchor.
   bool has_basic_constraints = false;
   bool may_sign_certificates = true;
-  bool has_policy_rules = false;
   std::optional<uint64_t> intermediates_max;
   uint32_t usages = XKU_SSL_SERVER | XKU_SSL_CLIENT;
   std::vector<GeneralName> names;
   std::optional<NameConstraints> name_constraints;
+  PolicyFields policy;
 
  private:
   // Calls `read` with the decoded value of the extension. Returns false if either fails.
@@ -156,6 +158,16 @@ struct ParsedCertificate {
   static bool Decode(X509_EXTENSION* extension, Read read) {
     const std::unique_ptr<Value, Deleter<kFree>> value(static_cast<Value*>(X509V3_EXT_d2i(extension)));
     return value != nullptr && read(value.get());
+  }
+
+  static void FreeMappings(POLICY_MAPPINGS* list) { sk_POLICY_MAPPING_pop_free(list, POLICY_MAPPING_free); }
+
+  // A negative number sets no limit.
+  static bool ReadLimit(const ASN1_INTEGER* maybe_number, int64_t* limit) {
+    int64_t number = -1;
+    if (maybe_number != nullptr && ASN1_INTEGER_get_int64(&number, maybe_number) != 1) return false;
+    if (number >= 0) *limit = number;
+    return true;
   }
 
   // Returns false if the extension is invalid.
@@ -206,20 +218,10 @@ struct ParsedCertificate {
                           sk_GENERAL_SUBTREE_num(value->excludedSubtrees)) > 0;
         });
       case NID_certificate_policies:
-        return Decode<CERTIFICATEPOLICIES, CERTIFICATEPOLICIES_free>(extension, [](const auto* list) {
-          std::set<std::string_view> seen;
-          for (int i = 0; i < sk_POLICYINFO_num(list); ++i) {
-            const ASN1_OBJECT* const id = sk_POLICYINFO_value(list, i)->policyid;
-            if (!seen.emplace(reinterpret_cast<const char*>(OBJ_get0_data(id)), OBJ_length(id)).second)
-              return false;
-          }
-          return true;
-        });
-      case NID_policy_constraints:
       case NID_policy_mappings:
-        has_policy_rules = true;
-        return true;
+      case NID_policy_constraints:
       case NID_inhibit_any_policy:
+        return ReadPolicyExtension(extension);
       case NID_crl_distribution_points:
         return true;
       case NID_authority_key_identifier:
@@ -229,6 +231,35 @@ struct ParsedCertificate {
       default:
         has_unhandled_critical_extension |= is_critical;
         return true;
+    }
+  }
+
+  bool ReadPolicyExtension(X509_EXTENSION* extension) {
+    switch (OBJ_obj2nid(X509_EXTENSION_get_object(extension))) {
+      case NID_certificate_policies:
+        return Decode<CERTIFICATEPOLICIES, CERTIFICATEPOLICIES_free>(extension, [&](const auto* list) {
+          for (int i = 0; i < sk_POLICYINFO_num(list); ++i) {
+            if (!policy.policies.insert(EncodeOid(sk_POLICYINFO_value(list, i)->policyid)).second)
+              return false;
+          }
+          return true;
+        });
+      case NID_policy_mappings:
+        return Decode<POLICY_MAPPINGS, FreeMappings>(extension, [&](const auto* list) {
+          for (int i = 0; i < sk_POLICY_MAPPING_num(list); ++i) {
+            const POLICY_MAPPING* const one = sk_POLICY_MAPPING_value(list, i);
+            policy.mappings.emplace(EncodeOid(one->issuerDomainPolicy), EncodeOid(one->subjectDomainPolicy));
+          }
+          return true;
+        });
+      case NID_policy_constraints:
+        return Decode<POLICY_CONSTRAINTS, POLICY_CONSTRAINTS_free>(extension, [&](const auto* value) {
+          return ReadLimit(value->requireExplicitPolicy, &policy.until_required) &&
+                 ReadLimit(value->inhibitPolicyMapping, &policy.until_no_mapping);
+        });
+      default:
+        return Decode<ASN1_INTEGER, ASN1_INTEGER_free>(
+            extension, [&](const auto* value) { return ReadLimit(value, &policy.until_no_any); });
     }
   }
 
