@@ -190,6 +190,17 @@ std::string DescribeRejection(const ConfigReview& review) {
          std::string(TrimSpace(review.report));
 }
 
+// Implements ReviewPlan.
+std::string ReviewForAdoption(const Plan& plan, std::vector<std::string>* warnings) {
+  const ConfigReview review = ReviewConfig(plan, "/proc/self/fd/0");
+  if (review.exit_code != 0) return DescribeRejection(review);
+  constexpr std::string_view kMark = ": warning: ";
+  for (const std::string& line : Split(review.report, '\n')) {
+    if (const size_t at = line.find(kMark); at != std::string::npos) warnings->push_back(line.substr(at + kMark.size()));
+  }
+  return "";
+}
+
 // Finds a mistake before a new member registers anywhere. An existing member is stopped only by a mistake in its base,
 // because the check also requires files that only a first start reads.
 Failure CheckConfig(const Plan& plan, const DataDir& data_dir) {
@@ -330,19 +341,7 @@ int Main(int argc, char** argv) {
   Outside outside = {[](const Settings& all, const std::string&) { return DiscoverMembers(all); },
                      version == nullptr ? "" : version, data_dir.history(), DefaultRouteAddress()};
   outside.base = std::move(base);
-  if (settings.wants_check) {
-    return CheckAdoption(settings, outside, data_dir,
-                         [](const Plan& plan, std::vector<std::string>* warnings) {
-                           const ConfigReview review = ReviewConfig(plan, "/proc/self/fd/0");
-                           if (review.exit_code != 0) return DescribeRejection(review);
-                           constexpr std::string_view kMark = ": warning: ";
-                           for (const std::string& line : Split(review.report, '\n')) {
-                             if (const size_t at = line.find(kMark); at != std::string::npos)
-                               warnings->push_back(line.substr(at + kMark.size()));
-                           }
-                           return std::string();
-                         });
-  }
+  if (settings.wants_check) return CheckAdoption(settings, outside, data_dir, &ReviewForAdoption);
   AliasFinder aliases;
   LogOutputs log;
   if (!settings.wants_config) {
