@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "doctor/dial_errors.h"
 #include "doctor/rules.h"
 #include "doctor/setup.h"
 #include "doctor/sites.h"
@@ -150,16 +151,18 @@ void ReportSilentMember(const Survey& survey, const MemberView& member, bool can
   }
   const MemberSetup setup = FindSetup(survey, member.name());
   std::string advice = AdviseToStart(setup, member.name());
-  if (member.member.clienturls().empty()) {
+  const std::string errors = QuoteDialErrors(survey.members, member);
+  if (!member.member.clienturls().empty()) {
+    advice += ". If it is already running, look for plugin_call_slow in its log";
+    advice += errors.empty() ? ", and check its machine and the network to it"
+                             : ". " + errors + "Correct that if it is running";
+  } else if (errors.empty()) {
     advice.insert(
         0,
         "If it is running, check its peer URL, [cluster] token and peer certificate, and read its log. "
         "Otherwise: ");
   } else {
-    advice +=
-        ". If it is already running, look for plugin_call_slow in its log, and check its machine and the "
-        "network "
-        "to it";
+    advice.insert(0, errors + "If it is running, correct that, and read its log. Otherwise: ");
   }
   advice += can_be_removed ? ". " + AdviseOnLostMember(setup, member)
                            : ". Do not remove it: the healthy members are not a majority";
@@ -168,14 +171,19 @@ void ReportSilentMember(const Survey& survey, const MemberView& member, bool can
 
 void ReportNoLeader(const Survey& survey, size_t answering, size_t voters, Diagnosis* diagnosis) {
   std::vector<std::string> urls;
-  for (const MemberView& each : survey.members)
+  std::string errors;
+  for (const MemberView& each : survey.members) {
     urls.push_back(each.name() + ": " + Joined(each.member.peerurls()));
-  const std::string advice =
-      2 * answering > voters ? "If this persists, the members cannot reach each other. Check that each "
-                               "listens at its peer URL (" +
-                                   Joined(urls, "; ") +
-                                   ") and that no firewall blocks it. To correct a URL without a quorum, see "
-                             : "Start members until a majority runs. If they are permanently lost, see ";
+    // The finding about a silent member quotes the errors for that member.
+    if (each.answers() || each.answers_peers) errors += QuoteDialErrors(survey.members, each);
+  }
+  std::string advice = errors + "Start members until a majority runs. If they are permanently lost, see ";
+  if (2 * answering > voters) {
+    advice = errors.empty() ? "If this persists, the members cannot reach each other. Check that each listens at "
+                              "its peer URL (" + Joined(urls, "; ") + ") and that no firewall blocks it. "
+                            : errors + "Correct that, and the members elect a leader. ";
+    advice += "To correct a URL without a quorum, see ";
+  }
   diagnosis->Add(
       Cause::kNoQuorum, "cluster",
       "has no leader: " + std::to_string(answering) + " of " + std::to_string(voters) + " voters answer",
@@ -416,12 +424,14 @@ void CheckRole(const Survey& survey, const MemberView& member, Diagnosis* diagno
   if (HasLeader(member) || led == survey.members.end()) return;
   std::string text = DescribeLeaderLink(survey, member, led->status.leader());
   if (text.empty()) text = member.DescribeImpairment();
-  diagnosis->Add(
-      Cause::kMemberCutOff, member.name(), text.empty() ? "has no contact with the leader" : text,
-      "Check the network between its peer URL (" + Joined(member.member.peerurls()) +
-          ") and the other members. If a ping passes, check the firewalls and the MTU. It sends its "
-          "clients to the others, and resumes by itself. See " +
-          kTroubleshootingPage);
+  std::string advice = QuoteDialErrors(survey.members, member);
+  for (const MemberView& peer : survey.members) advice += QuoteDialErrors({&member, 1}, peer);
+  if (advice.empty()) {
+    advice = "Check the network between its peer URL (" + Joined(member.member.peerurls()) +
+             ") and the other members. If a ping passes, check the firewalls and the MTU. ";
+  }
+  diagnosis->Add(Cause::kMemberCutOff, member.name(), text.empty() ? "has no contact with the leader" : text,
+                 advice + "It sends its clients to the others, and resumes by itself. See " + kTroubleshootingPage);
 }
 
 // Two followers need their connection only after the leader has failed.
@@ -432,17 +442,18 @@ void CheckPeerLinks(const Survey& survey, Diagnosis* diagnosis) {
   };
   for (auto member = survey.members.begin(); member != survey.members.end(); ++member) {
     std::vector<std::string> peers;
+    std::string advice;
     for (auto peer = member + 1; peer != survey.members.end(); ++peer) {
       if ((misses(*member, *peer) && misses(*peer, *member)) || IsSilencedByLink(survey, *member, *peer) ||
           IsSilencedByLink(survey, *peer, *member)) {
         peers.push_back(peer->name());
+        advice += QuoteDialErrorsBetween(*member, *peer);
       }
     }
     if (peers.empty()) continue;
-    diagnosis->Add(
-        Cause::kPeerLinkDown, member->name(), "has no peer connection to " + Joined(peers, ", "),
-        "Check the firewalls and the peer URLs, which `keywayctl member list` shows. These members run, but "
-        "they cannot vote for each other if the leader fails");
+    if (advice.empty()) advice = "Check the firewalls and the peer URLs, which `keywayctl member list` shows. ";
+    diagnosis->Add(Cause::kPeerLinkDown, member->name(), "has no peer connection to " + Joined(peers, ", "),
+                   advice + "These members run, but they cannot vote for each other if the leader fails");
   }
 }
 

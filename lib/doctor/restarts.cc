@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "doctor/dial_errors.h"
 #include "doctor/rules.h"
 
 namespace keyway::doctor {
@@ -60,13 +61,14 @@ void CheckNewConnections(const Survey& survey, const MemberView& member, Diagnos
       refused.push_back(peer.name());
   }
   if (refused.empty()) return;
+  std::string advice = QuoteDialErrors(survey.members, member);
+  if (advice.empty()) {  // Release 0.8 only logs the reason.
+    advice = "The log of " + refused.front() + " has the reason as peer_probe_failed. ";
+  }
   diagnosis->Add(
       Cause::kPeerNotAccepting, member.name(),
       "accepts no new peer connection from " + Joined(refused, ", ") + ", although the old ones still work",
-      "Restart none of these members, because they could not connect again. Check the firewalls, the DNS "
-      "records and the peer certificates for " +
-          Joined(member.member.peerurls()) + ". The log of " + refused.front() +
-          " has the reason as peer_probe_failed");
+      advice + "Restart none of these members until that is corrected, because they could not connect again");
 }
 
 }  // namespace

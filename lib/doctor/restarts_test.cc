@@ -52,5 +52,37 @@ TEST(Restarts, FailingProbesNameThePeerOnceAndNotIfItIsDown) {
   EXPECT_FALSE(Has(TextOf(survey), "accepts no new"));
 }
 
+TEST(DialErrors, AreQuotedInPlaceOfGuesses) {
+  Survey survey = ThreeMembers();
+  for (const size_t member : {0U, 1U}) {
+    survey.members[member].metrics.AddText(
+        "keyway_peer_probe_failing{To=\"3\"} 1\n"
+        "keyway_peer_dial_failing{To=\"3\",reason=\"name \\\"c\\\": no such host, `rm`\"} 1\n"
+        "keyway_peer_dial_failing{To=\"3\",reason=\"an earlier error\"} 0\n");
+  }
+  const auto expect_quote = [&survey](const std::string& finding) {
+    const std::string text = TextOf(survey);
+    EXPECT_TRUE(Has(text, finding)) << text;
+    EXPECT_TRUE(Has(text, "Connections from a, b to c (")) << text;
+    EXPECT_TRUE(Has(text, "fail with \"name 'c': no such host, 'rm'\"")) << text;
+    EXPECT_FALSE(Has(text, "an earlier error") || Has(text, "firewall") || Has(text, "the network")) << text;
+  };
+
+  expect_quote("c accepts no new peer connection");
+  survey.members[2].status.set_leader(0);
+  survey.members[2].read_error = "no leader";
+  expect_quote("c has no contact with the leader");
+  for (MemberView& member : survey.members) {
+    member.status.set_leader(0);
+    member.read_error = "no leader";
+  }
+  expect_quote("has no leader");
+  survey.members[2].error = "connection refused";
+  survey.members[2].status.Clear();
+  survey.members[1].error = "connection refused";
+  survey.members[1].status.Clear();
+  expect_quote("c does not answer");
+}
+
 }  // namespace
 }  // namespace keyway::doctor

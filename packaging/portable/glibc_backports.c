@@ -9,7 +9,6 @@
 #include <link.h>
 #include <malloc.h>
 #include <pthread.h>
-#include <resolv.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,8 +16,6 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-
-#undef p_type  // This macro of <resolv.h> hides a field of <elf.h>.
 
 #ifndef __x86_64__
 #error "The portable executable supports only x86-64."
@@ -75,19 +72,6 @@ const char* sigabbrev_np(int number) {
 const char* strerrorname_np(int number) {
   if (number == EIO) return "EIO";
   return number == ENOSPC ? "ENOSPC" : strerror(number);
-}
-
-// Before glibc 2.34, macros gave these functions a prefix.
-extern __typeof__(res_search) __res_search;
-extern __typeof__(dn_expand) __dn_expand;
-
-int res_search(const char* name, int record_class, int type, unsigned char* answer, int size) {
-  return __res_search(name, record_class, type, answer, size);
-}
-
-int dn_expand(const unsigned char* message, const unsigned char* end, const unsigned char* compressed,
-              char* name, int size) {
-  return __dn_expand(message, end, compressed, name, size);
 }
 
 static int MatchObject(struct dl_phdr_info* object, size_t size, void* argument) {

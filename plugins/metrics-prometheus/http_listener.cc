@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "http_listener.h"
 
-#include <netdb.h>
 #include <poll.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
@@ -15,6 +14,7 @@
 
 #include "keyway/gzip.hpp"
 #include "keyway/listen.hpp"
+#include "keyway/resolve.hpp"
 #include "render.h"
 
 namespace keyway::metrics_prometheus {
@@ -86,20 +86,10 @@ bool HttpListener::Bind(const std::string& url, std::set<std::string>* bound, st
     *error = "listen: " + *error;
     return false;
   }
-  addrinfo hints = {};
-  hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = AI_PASSIVE;
-  addrinfo* found = nullptr;
-  const int result = getaddrinfo(parsed.host.c_str(), std::to_string(parsed.port).c_str(), &hints, &found);
-  if (result != 0) {
-    *error = "cannot listen on " + url + ": " + gai_strerror(result);
-    return false;
-  }
+  const std::vector<Address> addresses = ResolveHost(parsed.host, parsed.port, error);
+  if (addresses.empty()) *error = "cannot listen on " + url + ": " + *error;
   size_t opened = 0;
-  for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
-    Address address;
-    std::memcpy(&address.storage, at->ai_addr, at->ai_addrlen);
-    address.size = at->ai_addrlen;
+  for (const Address& address : addresses) {
     const std::string name =
         IsWildcardAddress(address) ? "*:" + std::to_string(parsed.port) : address.ToString();
     if (!bound->contains(name)) {
@@ -114,7 +104,6 @@ bool HttpListener::Bind(const std::string& url, std::set<std::string>* bound, st
     }
     ++opened;
   }
-  freeaddrinfo(found);
   return opened > 0;
 }
 

@@ -3,6 +3,7 @@ find_package(OpenSSL REQUIRED)
 find_library(KEYWAY_GRPCPP_LIBRARY grpc++ REQUIRED)
 find_library(KEYWAY_GRPC_LIBRARY grpc REQUIRED)
 find_library(KEYWAY_GPR_LIBRARY gpr REQUIRED)
+find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 
 # The headers of newer versions of gRPC call these parts of Abseil, and gRPC writes its messages to Abseil's log.
 set(abseil absl::synchronization)
@@ -16,7 +17,7 @@ keyway_plugin(NAME transport-grpc
   SOURCES plugin.cc transport.cc grpc_runtime.cc io.cc dialer.cc inbound.cc server.cc stream.cc outbox.cc
           tls.cc url.cc wire.cc
   LIBS keyway_transport ${KEYWAY_GRPCPP_LIBRARY} ${KEYWAY_GRPC_LIBRARY} ${KEYWAY_GPR_LIBRARY} ${abseil} OpenSSL::SSL
-    OpenSSL::Crypto)
+    OpenSSL::Crypto ${KEYWAY_CARES_LIBRARY})
 
 # Newer versions of gRPC have replaced the calls that give a client its certificate.
 set(header ${KEYWAY_GRPCPP_INCLUDE_DIR}/grpc/credentials.h)

@@ -21,14 +21,18 @@ constexpr uint64_t kBackoffMaxNs = 1'000'000'000;
 constexpr uint64_t kStableNs = 1'000'000'000;
 // A gRPC channel costs the I/O thread a millisecond and more; the votes that follow a loss come first.
 constexpr uint64_t kFirstRetryNs = 30'000'000;
-constexpr uint64_t kResolveTimeoutNs = 5'000'000'000;
+constexpr uint64_t kResponseTimeoutNs = 1'000'000'000;
 constexpr uint64_t kUnreachableLogNs = 30'000'000'000;
 constexpr uint64_t kOtherReasonLogNs = 5'000'000'000;
 
 }  // namespace
 
 Dialer::Dialer(Io* io, std::shared_ptr<Peer> peer)
-    : io_(io), peer_(std::move(peer)), id_text_(Hex(peer_->id)), random_(std::random_device{}()) {}
+    : io_(io),
+      peer_(std::move(peer)),
+      id_text_(Hex(peer_->id)),
+      random_(std::random_device{}()),
+      errors_(io->host(), peer_->id) {}
 
 Dialer::~Dialer() { CloseChannel(); }
 
@@ -47,6 +51,7 @@ void Dialer::SetUrls(std::vector<Url> urls) {
 
 void Dialer::Restart() {
   if (state_ == State::kUp) return Lose("this member's id has changed");
+  round_.lookups.Clear();
   CloseChannel();
   WaitBeforeRound(true);
 }
@@ -77,8 +82,12 @@ void Dialer::OnTime(uint64_t now) {
   }
   switch (state_) {
     case State::kWaiting:
-      url_index_ = 0;
+      round_.url_index = 0;
+      round_.addresses.clear();
       return Advance();
+    case State::kResolving:
+      if (Resolve()) Advance();
+      return;
     case State::kOpening:
       return Fail("connection and handshake timed out");
     case State::kAuthenticating:
@@ -91,17 +100,37 @@ void Dialer::OnTime(uint64_t now) {
 
 // Goes on until something has to be waited for.
 void Dialer::Advance() {
-  while (url_index_ < urls_.size()) {
-    url_ = urls_[url_index_++];
-    if (StartUrl()) return;
+  while (!round_.addresses.empty() || round_.url_index < urls_.size()) {
+    if (round_.addresses.empty()) {
+      url_ = urls_[round_.url_index++];
+      errors_.BeginUrl();
+      if (!Resolve()) return;
+      continue;
+    }
+    round_.target = FormatTarget(round_.addresses.back());
+    round_.addresses.pop_back();
+    pin_ = std::make_shared<CertificatePin>();
+    if (OpenControl()) return;
   }
   WaitBeforeRound(false);
+  errors_.Export();
   LogUnreachable();
 }
 
-bool Dialer::StartUrl() {
-  pin_ = std::make_shared<CertificatePin>();
-  return OpenControl();
+bool Dialer::Resolve() {
+  if (Address address; NumericAddress(url_, &address)) {
+    round_.addresses = {address};
+    return true;
+  }
+  const std::optional<peer_transport::NameLookups::Result> result = round_.lookups.Poll(url_);
+  state_ = result.has_value() ? State::kWaiting : State::kResolving;
+  if (!result.has_value()) {
+    SetDeadline(round_.lookups.poll_delay_ns());
+    return false;
+  }
+  round_.addresses.assign(result->addresses.rbegin(), result->addresses.rend());
+  if (round_.addresses.empty()) errors_.Add(result->error);
+  return true;
 }
 
 void Dialer::ApproveCertificate(PeerChain candidate) {
@@ -114,29 +143,27 @@ void Dialer::ApproveCertificate(PeerChain candidate) {
     auth_ticket_ = 0;
     if (!error.empty()) return Fail(error);
     pin_->Approve(chain_);
-    if (!OpenControl()) Fail(failure_);
+    if (!OpenControl()) TryNextAddress();
   });
   if (ticket != 0) auth_ticket_ = ticket;
 }
 
 bool Dialer::OpenControl() {
-  if (!OpenChannel(KW_LANE_CONTROL, url_.Target())) return false;
+  if (!OpenChannel(KW_LANE_CONTROL)) return false;
   if (url_.is_tls) io_->WatchTls();
   chain_ = PeerChain();
   principal_.clear();
   session_ = random_();
   state_ = State::kOpening;
   StartStream(KW_LANE_CONTROL);
-  // gRPC mostly knows of a failure long before. A name may have several addresses.
-  const uint64_t connect_ns = io_->options().connect_timeout_ns;
-  SetDeadline(url_.is_unix || url_.IsNumeric() ? connect_ns + 100'000'000
-                                               : kResolveTimeoutNs + 4 * connect_ns);
+  // gRPC limits the connection and its TLS handshake by itself. The rest is for the peer's response.
+  SetDeadline(io_->options().connect_timeout_ns + kResponseTimeoutNs);
   return true;
 }
 
 // Each lane has a connection of its own: on a slow link what is bulk fills the buffers of one, and heartbeats must not wait
 // for that.
-bool Dialer::OpenChannel(uint32_t lane, const std::string& target) {
+bool Dialer::OpenChannel(uint32_t lane) {
   const int connect_ms = static_cast<int>(io_->options().connect_timeout_ns / 1'000'000);
   std::vector<grpc_arg> args = io_->CommonArguments();
   args.push_back(Number(GRPC_ARG_ENABLE_HTTP_PROXY, 0));
@@ -147,14 +174,21 @@ bool Dialer::OpenChannel(uint32_t lane, const std::string& target) {
   // Of one address. The pauses between attempts are this class's.
   args.push_back(Number(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, connect_ms));
   args.push_back(Number(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, connect_ms));
-  args.push_back(Number(GRPC_ARG_DNS_ARES_QUERY_TIMEOUT_MS, static_cast<int>(kResolveTimeoutNs / 1'000'000)));
+  // A load balancer may route by the name in the TLS handshake or in the request.
+  const std::string authority = url_.ListenAddress();
+  if (Address ignored; !NumericAddress(url_, &ignored))
+    args.push_back(Text(GRPC_ARG_DEFAULT_AUTHORITY, authority.c_str()));
+  std::string error;
   const grpc_channel_args list = {args.size(), args.data()};
   grpc_channel_credentials* credentials =
       url_.is_tls ? io_->tls_client().NewChannelCredentials(FindCertificateHost(url_),
-                                                            io_->options().peer_name_check, pin_, &failure_)
+                                                            io_->options().peer_name_check, pin_, &error)
                   : grpc_insecure_credentials_create();
-  if (credentials == nullptr) return false;
-  channels_[lane] = grpc_channel_create(target.c_str(), credentials, &list);
+  if (credentials == nullptr) {
+    errors_.Add(error);
+    return false;
+  }
+  channels_[lane] = grpc_channel_create(round_.target.c_str(), credentials, &list);
   grpc_channel_credentials_release(credentials);
   return true;
 }
@@ -208,8 +242,7 @@ void Dialer::Authenticate() {
         control->Read();
         const std::string* const number = control->FindAnswer("kw-number");
         if (number != nullptr) ParseHex(*number, &number_);
-        // At the address of the first one: a name may have several.
-        if (!OpenChannel(KW_LANE_BULK, control->Peer())) return Fail(failure_);
+        if (!OpenChannel(KW_LANE_BULK)) return TryNextAddress();
         StartStream(KW_LANE_BULK);
         SetDeadline(io_->options().connect_timeout_ns + kGreetingTimeoutNs);
       });
@@ -234,6 +267,8 @@ void Dialer::GoUp() {
   doubted_since_ns_ = 0;
   next_unreachable_log_ns_ = 0;
   logged_failure_.clear();
+  round_.lookups.Clear();
+  errors_.Withdraw();
   peer_->outbox.Open();
   io_->log().Info("peer_connected", {{"peer", id_text_}, {"url", url_.text}, {"address", address_}});
   ReportState(KW_PEER_UP);
@@ -331,7 +366,11 @@ void Dialer::OnClosed(Stream*, grpc_status_code code, const std::string& text) {
 }
 
 void Dialer::Fail(const std::string& reason) {
-  failure_ = reason;
+  errors_.Add(reason);
+  TryNextAddress();
+}
+
+void Dialer::TryNextAddress() {
   CloseChannel();
   Advance();
 }
@@ -368,12 +407,13 @@ void Dialer::LogUnreachable() {
   // A member probes URLs that it has reported already under a member ID, or that belong to no member.
   if (peer_->id >= KW_PEER_ALIAS_MIN && io_->self_id() != 0) return;
   const uint64_t now = io_->now_ns();
+  const std::string reason = errors_.Describe();
   // Another reason is news, though not each time that two of them alternate.
-  const uint64_t early_ns = failure_ == logged_failure_ ? 0 : kUnreachableLogNs - kOtherReasonLogNs;
+  const uint64_t early_ns = reason == logged_failure_ ? 0 : kUnreachableLogNs - kOtherReasonLogNs;
   if (now + early_ns < next_unreachable_log_ns_) return;
-  logged_failure_ = failure_;
+  logged_failure_ = reason;
   next_unreachable_log_ns_ = now + kUnreachableLogNs;
-  io_->log().Warn("peer_unreachable", {{"peer", id_text_}, {"url", url_.text}, {"reason", failure_}});
+  io_->log().Warn("peer_unreachable", {{"peer", id_text_}, {"url", url_.text}, {"reason", reason}});
 }
 
 }  // namespace keyway::transport_grpc

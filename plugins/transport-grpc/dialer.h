@@ -2,12 +2,12 @@
 //
 // Dialer: keeps the connection that this member opens to one peer, on which it sends.
 //
-//   waiting -> opening (control stream) -> authenticating -> opening bulk -> up -> waiting ...
+//   waiting -> resolving -> opening (control stream) -> authenticating -> opening bulk -> up -> waiting ...
 //
 // With TLS, a first handshake only fetches the peer's certificate for the authenticator. See CertificatePin.
 //
-// One round tries every URL in turn, each on a gRPC channel of its own; gRPC resolves names and tries
-// the addresses of one. After a round without success the next one waits 50 ms, doubling up to 1 s, with
+// One round tries every address of every URL in turn, each on a gRPC channel of its own.
+// After a round without success the next one waits 50 ms, doubling up to 1 s, with
 // jitter. A lost connection is dialed again after 30 ms, if it had lasted a second; a peer that just
 // dialed us is dialed at once.
 #pragma once
@@ -20,6 +20,8 @@
 
 #include "io.h"
 #include "stream.h"
+#include "transport/dial_errors.h"
+#include "transport/name_lookups.h"
 
 namespace keyway::transport_grpc {
 
@@ -56,21 +58,23 @@ class Dialer : public Stream::Owner {  // [io]
   void OnClosed(Stream* stream, grpc_status_code code, const std::string& text) override;
 
  private:
-  enum class State { kWaiting, kOpening, kAuthenticating, kOpeningBulk, kUp };
+  enum class State { kWaiting, kResolving, kOpening, kAuthenticating, kOpeningBulk, kUp };
 
   void Advance();
-  bool StartUrl();
-  bool OpenControl();  // False: see failure_.
+  // Fills the round's addresses, unless the lookup fails. Returns false while the lookup has to be waited for.
+  bool Resolve();
+  bool OpenControl();  // False: see errors_.
   void ApproveCertificate(PeerChain candidate);
-  bool OpenChannel(uint32_t lane, const std::string& target);  // False: see failure_.
+  bool OpenChannel(uint32_t lane);  // False: see errors_.
   void StartStream(uint32_t lane);
   void Authenticate();
   void GoUp();
   void SendPing();
   void OnPong(uint64_t sent_ns);
   void CheckPulse();
-  // The current URL did not work: on to the next.
+  // The current address did not work: on to the next.
   void Fail(const std::string& reason);
+  void TryNextAddress();
   // The connection that was up is no more.
   void Lose(const std::string& reason);
   void WaitBeforeRound(bool at_once);
@@ -87,10 +91,15 @@ class Dialer : public Stream::Owner {  // [io]
   uint64_t backoff_ns_ = 0;
   std::mt19937_64 random_;
 
-  // Of the current round.
-  size_t url_index_ = 0;  // The next one.
+  struct Round {
+    size_t url_index = 0;            // The next one.
+    std::vector<Address> addresses;  // Not yet tried, last first.
+    std::string target;              // The current address.
+    peer_transport::NameLookups lookups;
+  };
+  Round round_;
   Url url_;
-  std::string failure_;
+  peer_transport::DialErrors errors_;
 
   // Of the current session, by lane. NULL: not there.
   std::array<grpc_channel*, Outbox::kLaneCount> channels_ = {};

@@ -7,7 +7,6 @@
 #include <grpc/grpc.h>
 #include <grpc/support/log.h>
 #include <grpcpp/version_info.h>
-#include <strings.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -97,9 +96,6 @@ void ReleaseGrpcLog() {}
 void PrepareGrpc() {
   // Debian's Abseil ends the process at a lock order that it takes for a deadlock.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
-  // Names go through c-ares, which does not block a thread; that is gRPC's own choice unless told else.
-  const char* resolver = std::getenv("GRPC_DNS_RESOLVER");
-  if (resolver != nullptr && strcasecmp(resolver, "ares") != 0) setenv("GRPC_DNS_RESOLVER", "ares", 1);
 }
 
 void GrpcRuntime::Start(const Logger& log) {

@@ -16,6 +16,15 @@ inline std::string_view ViewOf(const grpc_slice& slice) {
 }
 
 // A channel argument; `key` is a literal.
+// Both strings must outlive the result.
+inline grpc_arg Text(const char* key, const char* value) {
+  grpc_arg arg = {};
+  arg.type = GRPC_ARG_STRING;
+  arg.key = const_cast<char*>(key);
+  arg.value.string = const_cast<char*>(value);
+  return arg;
+}
+
 inline grpc_arg Number(const char* key, int value) {
   grpc_arg arg = {};
   arg.type = GRPC_ARG_INTEGER;

@@ -85,6 +85,7 @@ class Io {
   // All below is [io].
   grpc_completion_queue* queue() { return queue_->cq(); }
   uint64_t now_ns() const { return clock_.MonoNs(); }
+  const kw_host* host() const { return host_; }
   const Logger& log() const { return log_; }
   const Options& options() const { return options_; }
   const kw_transport_sink& sink() const { return *sink_; }

@@ -5,7 +5,6 @@
 
 #include <arpa/inet.h>
 #include <grpc/grpc_security.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -17,6 +16,7 @@
 
 #include "grpc_values.h"
 #include "io.h"
+#include "keyway/resolve.hpp"
 
 namespace keyway::transport_grpc {
 namespace {
@@ -43,22 +43,7 @@ std::string WhyUnbound(const Address& address) {
 }
 
 std::vector<Address> ResolveListener(const keyway::Url& url, std::string* error) {
-  addrinfo hints = {};
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  const int result = getaddrinfo(url.host.c_str(), std::to_string(url.port).c_str(), &hints, &found);
-  std::vector<Address> addresses;
-  if (result != 0) {
-    *error = gai_strerror(result);
-    return addresses;
-  }
-  for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
-    Address& address = addresses.emplace_back();
-    std::memcpy(&address.storage, at->ai_addr, at->ai_addrlen);
-    address.size = at->ai_addrlen;
-  }
-  freeaddrinfo(found);
-  return addresses;
+  return ResolveHost(url.host, url.port, error);
 }
 
 // A socket file that nobody listens on is left of a crash, and gRPC replaces it.

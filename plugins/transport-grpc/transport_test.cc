@@ -253,13 +253,6 @@ TEST(Names, AreResolvedAndOneWithoutAnAddressHoldsUpNobody) {
   EXPECT_TRUE(one.host().WaitForLog("peer_unreachable peer=2", 30000));
 }
 
-TEST(Names, ResolverIsCAresWhateverTheEnvironmentSays) {
-  setenv("GRPC_DNS_RESOLVER", "native", 1);
-  Member member(1, LocalUrl(FreePort()));
-  EXPECT_STREQ(getenv("GRPC_DNS_RESOLVER"), "ares");
-  unsetenv("GRPC_DNS_RESOLVER");
-}
-
 TEST(UnixSockets, WorkAndAreTakenOverAfterACrash) {
   const std::string path = ::testing::TempDir() + "kwg-" + std::to_string(getpid()) + ".sock";
   const std::string url = "unix://" + path;

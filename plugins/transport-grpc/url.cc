@@ -7,22 +7,19 @@
 
 namespace keyway::transport_grpc {
 
-bool Url::IsNumeric() const {
-  Address ignored;
-  return !is_unix && NumericAddress(*this, &ignored);
-}
-
 std::string Url::ListenAddress() const {
   if (is_unix) return "unix:" + host;
   const bool is_ipv6 = host.find(':') != std::string::npos;
   return (is_ipv6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
 }
 
-std::string Url::Target() const {
-  if (is_unix) return "unix:" + host;
-  if (!IsNumeric()) return "dns:///" + ListenAddress();
-  const bool is_ipv6 = host.find(':') != std::string::npos;
-  return (is_ipv6 ? "ipv6:" : "ipv4:") + ListenAddress();
+std::string FormatTarget(const Address& address) {
+  std::string text = address.ToString();
+  if (address.storage.ss_family == AF_UNIX) return text;
+  if (address.storage.ss_family == AF_INET) return "ipv4:" + text;
+  const uint32_t zone = reinterpret_cast<const sockaddr_in6&>(address.storage).sin6_scope_id;
+  if (zone != 0) text.insert(text.find(']'), "%25" + std::to_string(zone));
+  return "ipv6:" + text;
 }
 
 std::string PlainAddress(std::string_view grpc_address) {

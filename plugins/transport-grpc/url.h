@@ -12,12 +12,12 @@
 namespace keyway::transport_grpc {
 
 struct Url : keyway::Url {
-  // For dialing, names through the c-ares resolver; and for listening.
-  std::string Target() const;
+  // Returns HOST:PORT, or unix:PATH.
   std::string ListenAddress() const;
-  // True if `host` is an IPv4 or IPv6 address rather than a name.
-  bool IsNumeric() const;
 };
+
+// Returns the target of a channel to `address`. gRPC gets no names, so it uses no resolver of its own.
+std::string FormatTarget(const Address& address);
 
 // "ipv4:127.0.0.1:40312" (of gRPC, percent-encoded) as "127.0.0.1:40312".
 std::string PlainAddress(std::string_view grpc_address);

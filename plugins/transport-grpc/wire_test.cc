@@ -73,16 +73,18 @@ TEST(Wire, IdsAreHexadecimal) {
 
 TEST(Url, TargetsOfGrpc) {
   const std::pair<const char*, const char*> cases[] = {{"http://10.0.0.1:2380", "ipv4:10.0.0.1:2380"},
-                                                       {"tcp://a.example:2380/", "dns:///a.example:2380"},
+                                                       {"tcp://10.0.0.2:2380/", "ipv4:10.0.0.2:2380"},
                                                        {"https://[::1]:2380", "ipv6:[::1]:2380"},
                                                        {"unix:///run/kw.sock", "unix:/run/kw.sock"},
                                                        {"unix://localhost:1", "unix:localhost:1"},
-                                                       {"https://b.example:443", "dns:///b.example:443"}};
+                                                       {"https://[fe80::1%257]:443", "ipv6:[fe80::1%257]:443"}};
   for (const auto& [text, target] : cases) {
     Url url;
     std::string error;
     ASSERT_TRUE(ParseUrl(text, &url, &error)) << error;
-    EXPECT_EQ(url.Target(), target);
+    Address address;
+    ASSERT_TRUE(NumericAddress(url, &address));
+    EXPECT_EQ(FormatTarget(address), target);
     EXPECT_EQ(url.is_tls, std::string_view(text).starts_with("https"));
   }
 }

@@ -43,6 +43,7 @@ void ConnectionProbe::OnWelcome(uint64_t /*acceptor*/, uint64_t /*number*/, uint
 
 void ConnectionProbe::OnRoundFailed(const std::string& reason) {
   StopDialing();
+  if (failure_count_ + 1 >= kProbeFailuresMin) errors().Export();
   if (failure_count_ == kProbeFailuresMin || ++failure_count_ < kProbeFailuresMin) return;
   peer()->is_probe_failing.Set(1);
   log_.Write(KW_LOG_WARN, "peer_probe_failed",
@@ -51,6 +52,7 @@ void ConnectionProbe::OnRoundFailed(const std::string& reason) {
 
 void ConnectionProbe::ForgetFailures() {
   failure_count_ = 0;
+  errors().Withdraw();
   peer()->is_probe_failing.Set(0);
 }
 

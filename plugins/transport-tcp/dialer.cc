@@ -20,7 +20,9 @@ namespace {
 constexpr uint64_t kBackoffMinNs = 10'000'000;
 constexpr uint64_t kBackoffMaxNs = 1'000'000'000;
 constexpr uint64_t kStableNs = 1'000'000'000;
-constexpr uint64_t kResolveTimeoutNs = 5'000'000'000;
+// A proxy may accept a connection before the peer listens, and then never forward it. So the wait for a response starts
+// short, and doubles after each timeout.
+constexpr uint64_t kFirstResponseTimeoutNs = 2'000'000'000;
 constexpr uint64_t kUnreachableLogNs = 30'000'000'000;
 constexpr uint64_t kOtherReasonLogNs = 5'000'000'000;
 constexpr uint64_t kRoundTripsMax = 3;  // Without a pong.
@@ -35,29 +37,29 @@ Dialer::Dialer(Io* io, std::shared_ptr<Peer> peer)
     : io_(io),
       peer_(std::move(peer)),
       id_text_(Hex(peer_->id)),
-      random_(static_cast<uint32_t>(io->loop().ReadClock() ^ peer_->id)) {}
+      response_timeout_ns_(kFirstResponseTimeoutNs),
+      random_(static_cast<uint32_t>(io->loop().ReadClock() ^ peer_->id)),
+      lookups_({.servers = io->options().name_servers}),
+      errors_(io->host(), peer_->id) {}
 
-Dialer::~Dialer() {
-  if (resolve_ticket_ != 0) io_->resolver().Forget(resolve_ticket_);
-  CloseStream();
-}
+Dialer::~Dialer() { CloseStream(); }
 
 void Dialer::SetUrls(std::vector<Url> urls) {
   if (urls == urls_) return;
   urls_ = std::move(urls);
-  const bool is_kept = std::find(urls_.begin(), urls_.end(), url_) != urls_.end();
+  const bool is_kept = std::find(urls_.begin(), urls_.end(), url()) != urls_.end();
   if (state_ == State::kWaiting) {
     if (!urls_.empty()) WaitBeforeRound(true);
   } else if (!is_kept && state_ == State::kUp) {
     Lose("the URL was removed from the member");
-  } else if (!is_kept) {
+  } else if (state_ != State::kUp) {
     Restart();
   }
 }
 
 void Dialer::Restart() {
   if (state_ == State::kUp) return Lose("this member's id has changed");
-  if (resolve_ticket_ != 0) io_->resolver().Forget(std::exchange(resolve_ticket_, 0));
+  lookups_.Clear();
   CloseStream();
   addresses_.clear();
   WaitBeforeRound(true);
@@ -91,13 +93,15 @@ void Dialer::OnTime(uint64_t now_ns) {
     case State::kWaiting:
       return BeginRound();
     case State::kResolving:
-      io_->resolver().Forget(std::exchange(resolve_ticket_, 0));
-      return Fail("DNS lookup timed out for \"" + url_.host + "\"");
+      if (Resolve()) Advance();
+      return;
     case State::kConnecting:
       return Fail("connect: timed out");
+    case State::kTunneling:
     case State::kTls:
     case State::kAuthenticating:
     case State::kGreeting:
+      response_timeout_ns_ = std::min(2 * response_timeout_ns_, tls::kHandshakeTimeoutNs);
       return Fail("no response to the handshake in time");
     case State::kUp:
       return CheckPulse();
@@ -105,8 +109,19 @@ void Dialer::OnTime(uint64_t now_ns) {
 }
 
 void Dialer::BeginRound() {
-  attempts_ = 0;
+  attempts_.clear();
+  for (const Url& url : urls_) {
+    const auto add_attempts = [&](const std::optional<http_proxy::Proxy>& proxy) {
+      if (!url.is_tls && io_->HasOnlyTlsPorts()) attempts_.push_back({url, true, proxy});
+      attempts_.push_back({url, false, proxy});
+    };
+    const auto proxy = io_->options().uses_proxy ? http_proxy::FindProxy(url) : std::nullopt;
+    if (proxy.has_value()) add_attempts(proxy);
+    add_attempts(std::nullopt);
+  }
+  std::ranges::reverse(attempts_);
   addresses_.clear();
+  errors_.BeginUrl();
   Advance();
 }
 
@@ -119,39 +134,40 @@ void Dialer::Advance() {
       if (StartAddress(address)) return;
       continue;
     }
-    if (attempts_ / 2 >= urls_.size()) return OnRoundFailed(failure_);
-    url_ = urls_[attempts_++ / 2];
-    if (IsUpgradeAttempt() && (url_.is_tls || !io_->HasOnlyTlsPorts())) continue;
-    Address address;
-    if (NumericAddress(url_, &address)) {
-      addresses_.push_back(address);
-      continue;
-    }
-    state_ = State::kResolving;
-    SetDeadline(kResolveTimeoutNs);
-    is_inside_resolve_ = true;
-    uint64_t ticket = 0;
-    io_->resolver().Resolve(
-        url_.host, url_.port,
-        [this](std::vector<Address> found, const std::string& error) {
-          resolve_ticket_ = 0;
-          addresses_.assign(found.rbegin(), found.rend());
-          if (addresses_.empty()) failure_ = "name \"" + url_.host + "\": " + error;
-          state_ = State::kWaiting;
-          if (!is_inside_resolve_) Advance();
-        },
-        &ticket);
-    is_inside_resolve_ = false;
-    if (state_ == State::kResolving) {
-      resolve_ticket_ = ticket;
-      return;
-    }
+    if (attempts_.empty()) return OnRoundFailed(errors_.Describe());
+    if (attempts_.back().url != url()) errors_.BeginUrl();
+    attempt_ = std::move(attempts_.back());
+    attempts_.pop_back();
+    if (!Resolve()) return;
   }
 }
 
-void Dialer::OnRoundFailed(const std::string&) {
+bool Dialer::Resolve() {
+  const Url& target = attempt_.proxy.has_value() ? attempt_.proxy->url : url();
+  if (Address address; NumericAddress(target, &address)) {
+    addresses_ = {address};
+    return true;
+  }
+  const std::optional<peer_transport::NameLookups::Result> result = lookups_.Poll(target);
+  state_ = result.has_value() ? State::kWaiting : State::kResolving;
+  if (!result.has_value()) {
+    SetDeadline(lookups_.poll_delay_ns());
+    return false;
+  }
+  addresses_.assign(result->addresses.rbegin(), result->addresses.rend());
+  if (addresses_.empty()) NoteFailure(result->error);
+  return true;
+}
+
+void Dialer::NoteFailure(const std::string& reason) {
+  if (attempt_.is_upgrade) return;  // Its failure is expected, and the attempt in clear text follows.
+  errors_.Add(attempt_.proxy.has_value() ? "through the proxy " + attempt_.proxy->url.text + ": " + reason : reason);
+}
+
+void Dialer::OnRoundFailed(const std::string& reason) {
   WaitBeforeRound(false);
-  LogUnreachable();
+  errors_.Export();
+  LogUnreachable(reason);
 }
 
 void Dialer::StopDialing() {
@@ -162,13 +178,18 @@ void Dialer::StopDialing() {
 
 bool Dialer::StartAddress(const Address& address) {
   address_text_ = address.ToString();
-  const int fd = StartConnect(address, io_->dead_after_ms(), &failure_);
-  if (fd < 0) return false;
+  std::string error;
+  const int fd = StartConnect(address, io_->dead_after_ms(), &error);
+  if (fd < 0) {
+    NoteFailure(error);
+    return false;
+  }
   tls::SessionPtr ssl;
-  if (url_.is_tls || IsUpgradeAttempt()) {
-    ssl = NewTlsSession(&io_->tls_client(), FindCertificateHost(url_), &failure_);
+  if (url().is_tls || attempt_.is_upgrade) {
+    ssl = NewTlsSession(&io_->tls_client(), FindCertificateHost(url()), &error);
     if (ssl == nullptr) {
       Stream discarded(fd, nullptr);
+      NoteFailure(error);
       return false;
     }
     if (io_->options().peer_name_check == tls::PeerNameCheck::kOff) tls::AllowUriNames(ssl.get());
@@ -190,6 +211,8 @@ void Dialer::OnEvents(uint32_t events) {
       return;
     case State::kConnecting:
       return OnConnected();
+    case State::kTunneling:
+      return ReadTunnelResponse();
     case State::kTls:
       return AdvanceTls();
     case State::kAuthenticating:
@@ -215,7 +238,30 @@ void Dialer::OnConnected() {
     char text[128];
     return Fail(std::string("connect: ") + strerror_r(code, text, sizeof(text)));
   }
-  SetDeadline(stream_->is_tls() ? tls::kHandshakeTimeoutNs : kGreetingTimeoutNs);
+  SetDeadline(response_timeout_ns_);
+  if (!attempt_.proxy.has_value()) return BeginHandshake();
+  const std::string request = http_proxy::FormatTunnelRequest(*attempt_.proxy, url());
+  if (send(stream_->fd(), request.data(), request.size(), MSG_NOSIGNAL) != std::ssize(request))
+    return Fail("the CONNECT request could not be sent");
+  state_ = State::kTunneling;
+  io_->loop().Change(stream_->fd(), kReadEvents, this);
+}
+
+// The peer sends nothing before the handshake, so all of these bytes are the proxy's.
+void Dialer::ReadTunnelResponse() {
+  char bytes[1024];
+  const ssize_t got = recv(stream_->fd(), bytes, sizeof bytes, 0);
+  if (got < 0 && errno == EAGAIN) return;
+  if (got > 0) received_.append(bytes, static_cast<size_t>(got));
+  const size_t end = received_.find(http_proxy::kResponseEnd);
+  if (got > 0 && end == std::string::npos && received_.size() < http_proxy::kResponseBytesMax) return;
+  if (end != std::string::npos) received_.resize(end + http_proxy::kResponseEnd.size());
+  const std::optional<std::string> refusal = http_proxy::FindTunnelRefusal(std::exchange(received_, ""));
+  if (refusal.has_value()) return Fail(*refusal);
+  BeginHandshake();
+}
+
+void Dialer::BeginHandshake() {
   if (stream_->is_tls()) {
     state_ = State::kTls;
     return AdvanceTls();
@@ -235,6 +281,7 @@ void Dialer::AdvanceTls() {
     }
     return Fail(stream_->error());
   }
+  SetDeadline(tls::kHandshakeTimeoutNs);
   shown_ = tls::EvidenceOf(stream_->maybe_ssl());
   state_ = State::kAuthenticating;
   io_->loop().Change(stream_->fd(), 0, this);
@@ -278,7 +325,7 @@ void Dialer::ReadAnswer() {
   const ssize_t got = stream_->Read(bytes, sizeof(bytes));
   if (got == -EAGAIN) return;
   if ((got == 0 || got == -ECONNRESET) && !stream_->is_tls()) {
-    return Fail(IsMeantForTls(url_)
+    return Fail(IsMeantForTls(url())
                     ? "closed during the handshake; the member needs TLS, and this one has no peer certificate"
                     : "closed during the handshake; the member may be listening on https://");
   }
@@ -327,13 +374,16 @@ void Dialer::GoUp(uint64_t number, uint8_t features) {
   doubted_since_ns_ = 0;
   next_unreachable_log_ns_ = 0;
   logged_failure_.clear();
+  response_timeout_ns_ = kFirstResponseTimeoutNs;
+  lookups_.Clear();
+  errors_.Withdraw();
   peer_->outbox.Open(io_->loop().epoll_fd(), static_cast<Pollable*>(this), stream_.get());
   const char* compression = (features & kFeatureZstd) != 0 ? "zstd" : "unsupported";
   // A probe of a URL is never allowed to compress.
   if (!peer_->outbox.is_zstd_enabled() || peer_->id >= KW_PEER_ALIAS_MIN) compression = "none";
   io_->log().Write(KW_LOG_INFO, "peer_connected",
-                   {{"peer", id_text_}, {"url", url_.text}, {"address", address_text_}, {"compression", compression}});
-  if (!url_.is_tls && IsMeantForTls(url_)) io_->NoteClearText(peer_->id);
+                   {{"peer", id_text_}, {"url", url().text}, {"address", address_text_}, {"compression", compression}});
+  if (!url().is_tls && IsMeantForTls(url())) io_->NoteClearText(peer_->id);
   ReportState(KW_PEER_UP);
   SendPing();
   if (auth_generation_ != io_->tls_client().generation()) Reauthenticate();
@@ -446,7 +496,7 @@ void Dialer::OnInboundGreeted() {
 }
 
 void Dialer::Fail(const std::string& reason) {
-  failure_ = reason;
+  NoteFailure(reason);
   CloseStream();
   Advance();
 }
@@ -477,17 +527,17 @@ void Dialer::ReportState(uint32_t state) {
   io_->sink().peer_state(io_->sink().self, peer_->id, state, Slice(principal_));
 }
 
-void Dialer::LogUnreachable() {
+void Dialer::LogUnreachable(const std::string& reason) {
   // A member probes URLs that it has reported already under a member ID, or that belong to no member.
   if (peer_->id >= KW_PEER_ALIAS_MIN && io_->self_id() != 0) return;
   const uint64_t now = io_->loop().ReadClock();
   // Another reason is news, though not each time that two of them alternate.
-  const uint64_t early_ns = failure_ == logged_failure_ ? 0 : kUnreachableLogNs - kOtherReasonLogNs;
+  const uint64_t early_ns = reason == logged_failure_ ? 0 : kUnreachableLogNs - kOtherReasonLogNs;
   if (now + early_ns < next_unreachable_log_ns_) return;
-  logged_failure_ = failure_;
+  logged_failure_ = reason;
   next_unreachable_log_ns_ = now + kUnreachableLogNs;
   io_->log().Write(KW_LOG_WARN, "peer_unreachable",
-                   {{"peer", id_text_}, {"url", url_.text}, {"reason", failure_}});
+                   {{"peer", id_text_}, {"url", url().text}, {"reason", reason}});
 }
 
 }  // namespace keyway::transport_tcp

@@ -2,7 +2,7 @@
 //
 // Dialer: keeps the connection that this member opens to one peer, on which it sends.
 //
-//   waiting -> resolving -> connecting -> (tls -> authenticating ->) greeting -> up -> waiting ...
+//   waiting -> resolving -> connecting -> (tunneling ->) (tls -> authenticating ->) greeting -> up -> waiting ...
 //
 // One round tries every address of every URL in turn. After a round without success the next one waits
 // 10 ms, doubling up to 1 s, with jitter. A lost connection is dialed again at once, unless it had
@@ -10,6 +10,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <random>
 #include <string>
 #include <vector>
@@ -17,6 +18,9 @@
 #include "io.h"
 #include "loop.h"
 #include "stream.h"
+#include "transport/dial_errors.h"
+#include "transport/http_proxy.h"
+#include "transport/name_lookups.h"
 
 namespace keyway::transport_tcp {
 
@@ -43,7 +47,7 @@ class Dialer : public Pollable {  // [io]
   // What the peer calls our connection. 0: it has not said, or there is none.
   uint64_t number() const { return number_; }
   const std::vector<Url>& urls() const { return urls_; }
-  const Url& url() const { return url_; }  // Of the connection, or of the last attempt.
+  const Url& url() const { return attempt_.url; }  // Of the connection, or of the last attempt.
   bool is_up() const { return state_ == State::kUp; }
   bool IsLinkBusy() const;
 
@@ -54,16 +58,28 @@ class Dialer : public Pollable {  // [io]
   virtual void OnRoundFailed(const std::string& reason);
   // Closes the connection, and dials no more until SetUrls() is called. Only these two functions may call it.
   void StopDialing();
+  peer_transport::DialErrors& errors() { return errors_; }
 
  private:
-  enum class State { kWaiting, kResolving, kConnecting, kTls, kAuthenticating, kGreeting, kUp };
+  enum class State { kWaiting, kResolving, kConnecting, kTunneling, kTls, kAuthenticating, kGreeting, kUp };
+
+  // One way to reach a URL.
+  struct Attempt {
+    Url url;
+    // The member at an http:// URL may have a TLS port already, so a member that has one tries TLS there before clear text.
+    bool is_upgrade = false;
+    std::optional<http_proxy::Proxy> proxy;
+  };
 
   void BeginRound();
   void Advance();
-  // The member at an http:// URL may have a TLS port already, so a member that has one tries TLS there before clear text.
-  bool IsUpgradeAttempt() const { return attempts_ % 2 == 1; }
+  // Fills `addresses_`, unless the lookup fails. Returns false while the lookup has to be waited for.
+  bool Resolve();
   bool StartAddress(const Address& address);
   void OnConnected();
+  void ReadTunnelResponse();
+  void BeginHandshake();
+  void NoteFailure(const std::string& reason);
   void AdvanceTls();
   void SendHello();
   void ReadAnswer();
@@ -81,7 +97,7 @@ class Dialer : public Pollable {  // [io]
   void WaitBeforeRound(bool at_once);
   void ReportState(uint32_t state);
   void SetDeadline(uint64_t delay_ns);
-  void LogUnreachable();
+  void LogUnreachable(const std::string& reason);
 
   Io* const io_;
   const std::shared_ptr<Peer> peer_;
@@ -90,15 +106,15 @@ class Dialer : public Pollable {  // [io]
   State state_ = State::kWaiting;
   uint64_t deadline_ns_ = Loop::kNever;  // Of the state: the next round, a timeout, the next ping.
   uint64_t backoff_ns_ = 0;
+  uint64_t response_timeout_ns_;  // For the first response on a new connection. See kFirstResponseTimeoutNs.
   std::minstd_rand random_;
 
   // Of the current round.
-  size_t attempts_ = 0;  // Each URL has two. See IsUpgradeAttempt().
-  Url url_;
+  std::vector<Attempt> attempts_;  // Not yet tried, last first.
+  Attempt attempt_;
   std::vector<Address> addresses_;  // Not yet tried, last first.
-  uint64_t resolve_ticket_ = 0;
-  bool is_inside_resolve_ = false;
-  std::string failure_;
+  peer_transport::NameLookups lookups_;
+  peer_transport::DialErrors errors_;
 
   // Of the current connection.
   std::unique_ptr<Stream> stream_;

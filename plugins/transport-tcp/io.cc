@@ -32,7 +32,6 @@ Io::Io(const kw_host* host, const kw_clock* clock, const Options& options)
       maybe_identity_(static_cast<const kw_identity*>(host->get(host, KW_IDENTITY))),
       log_(host),
       loop_(host, clock),
-      resolver_(&loop_),
       tls_client_(host, maybe_identity_, "peer-client"),
       tls_server_(host, maybe_identity_, "peer-server", &tls_socket::PreferAes128) {}
 
@@ -55,7 +54,7 @@ bool Io::Open(std::string* error) {
     *error = "epoll: out of file descriptors";
     return false;
   }
-  return resolver_.Open(options_.name_servers, error);
+  return true;
 }
 
 int Io::dead_after_ms() const {
@@ -65,8 +64,7 @@ int Io::dead_after_ms() const {
 
 bool Io::Listen(const std::vector<Url>& urls, std::string* error) {
   const auto resolve = [this](const Url& url, std::string* why) {
-    return ResolveHost(url.host, url.port, why,
-                       options_.name_servers.empty() ? nullptr : options_.name_servers.c_str());
+    return ResolveHost(url.host, url.port, why, options_.name_servers.c_str());
   };
   std::vector<ListenAddress> plan;
   if (!PlanListeners(urls, resolve, &plan, error)) return false;
@@ -237,7 +235,6 @@ void Io::NoteClearText(uint64_t peer) const {
 
 void Io::OnTime() {
   const uint64_t now = loop_.now_ns();
-  resolver_.OnTime();
   RefreshTls(now);
   for (const auto& listener : listeners_) listener->OnTime(now);
   for (const auto& [id, dialers] : dialers_) dialers.Each([&](Dialer& dialer) { dialer.OnTime(now); });

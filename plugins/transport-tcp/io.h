@@ -22,7 +22,6 @@
 #include "keyway/url.hpp"
 #include "loop.h"
 #include "outbox.h"
-#include "resolver.h"
 #include "tls.h"
 #include "transport/certificate_checks.h"
 #include "transport/peer_table.h"
@@ -37,6 +36,7 @@ struct Options {
   uint64_t keepalive_interval_ns = 1'000'000'000;
   size_t send_buffer_bytes = 32u << 20;
   tls::PeerNameCheck peer_name_check = tls::PeerNameCheck::kMember;
+  bool uses_proxy = false;
   std::string token_file;    // See cluster_token.h.
   std::string name_servers;  // For tests; empty: those of the system.
 };
@@ -88,7 +88,7 @@ class Io {
 
   // All below is [io].
   Loop& loop() { return loop_; }
-  Resolver& resolver() { return resolver_; }
+  const kw_host* host() const { return host_; }
   const Logger& log() const { return log_; }
   const Options& options() const { return options_; }
   const kw_transport_sink& sink() const { return *sink_; }
@@ -161,7 +161,6 @@ class Io {
   const kw_identity* const maybe_identity_;
   const Logger log_;
   Loop loop_;
-  Resolver resolver_;
   tls::Role tls_client_, tls_server_;
   std::thread thread_;
   const kw_transport_sink* sink_ = nullptr;  // Constant once the thread runs.

@@ -36,6 +36,9 @@ constexpr kw_config_field kFields[] = {
      "[cluster] token, and a joining node learns the token from the cluster. Empty: [cluster] token is "
      "always used. The default is DATA_DIR/cluster-token if [cluster] has state = existing and no token."},
     {"connect_timeout", "duration(10..60000)", "1s", "Time limit for connecting to one address of a peer."},
+    {"use_proxy", "bool", "false",
+     "Connect to peers through the HTTP proxy in HTTP_PROXY, or in HTTPS_PROXY for https:// URLs, unless NO_PROXY "
+     "lists them. If the proxy fails, a direct connection is tried."},
     {"keepalive_interval", "duration(100..60000)", "1s",
      "Time between pings. A connection is closed after five intervals without a response."},
     {"send_buffer_bytes", "bytes(1048576..1073741824)", "32MiB",
@@ -64,6 +67,7 @@ int32_t Transport::Create(const kw_host* host, const ConfigReader& config, std::
   options.keepalive_interval_ns = static_cast<uint64_t>(config.Int("keepalive_interval", 1000)) * kNsPerMs;
   options.send_buffer_bytes = static_cast<uint64_t>(config.Int("send_buffer_bytes", int64_t{32} << 20));
   options.peer_name_check = tls::ParsePeerNameCheck(config.String("peer_name_check"));
+  options.uses_proxy = config.Bool("use_proxy", false);
   options.token_file = config.String("token_file");
   *out = std::make_unique<Transport>(host, options);
   return (*out)->Apply(config, error);

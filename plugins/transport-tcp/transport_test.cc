@@ -389,8 +389,7 @@ TEST(Transport, UnresolvableNameDoesNotHoldUpOtherPeers) {
   ASSERT_EQ(transport.SetPeers(1, peers, 2, &error), KW_OK) << error.text;
 
   EXPECT_TRUE(sink.WaitForState(3, KW_PEER_UP, IsTimedRun() ? 1000 : kEventTimeoutMs));
-  EXPECT_TRUE(host.WaitForLog("name \"keyway-test.invalid\"", 15000) ||
-              host.WaitForLog("DNS lookup timed out for \"keyway-test.invalid\""));
+  EXPECT_TRUE(host.WaitForLog("name \"keyway-test.invalid\": the name server " + options.name_servers, 15000));
   transport.Stop();
   close(dns);
 }

@@ -13,3 +13,6 @@ if(OpenSSL_FOUND)
   keyway_test(NAME sdk_tool_helpers_test SOURCES base64_test.cc certificate_test.cc expect_host_test.cc spawn_test.cc
     tls_test.cc LIBS keyway_sdk OpenSSL::SSL OpenSSL::Crypto)
 endif()
+if(KEYWAY_CARES_LIBRARY)
+  keyway_test(NAME sdk_resolve_test SOURCES resolve_test.cc LIBS keyway_sdk ${KEYWAY_CARES_LIBRARY})
+endif()

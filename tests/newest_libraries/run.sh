@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Builds the product with the newest compiler and libraries of conda-forge in build/newest, and runs a smoke test.
 #
-#   run.sh [STEP...]      the steps are install, configure, build and smoke; the default is all four
+#   run.sh [STEP...]      the steps are install, resolver, configure, build and smoke; the default is all five
 #
 # conda-forge's gRPC and libcurl hold OpenSSL at an older version. So the newest OpenSSL has an environment of its own, and
 # a second build compiles the users of OpenSSL with it, except transport-grpc.
@@ -59,18 +59,26 @@ complete_openssl_build() {
   done
 }
 
+# The resolver is a set of headers, so its tests need no build of the product.
+run_resolver() {
+  "$libraries/bin/x86_64-conda-linux-gnu-g++" -std=c++20 -DCARES_NO_DEPRECATED -Isdk/cpp -isystem "$libraries/include" \
+    sdk/cpp/resolve_test.cc -L"$libraries/lib" -Wl,-rpath,"$libraries/lib" -lcares -lgtest -lgtest_main -pthread \
+    -o "$work/resolve_test"
+  "$work/resolve_test" --gtest_brief=1
+}
+
 run_smoke() {
   complete_openssl_build
   KEYWAY_BUILD=$work/build-all build/venv/bin/pytest -q tests/newest_libraries
   KEYWAY_BUILD=$work/build-openssl build/venv/bin/pytest -q tests/newest_libraries -k 'not grpc'
 }
 
-[[ $# -gt 0 ]] || set -- install configure build smoke
+[[ $# -gt 0 ]] || set -- install resolver configure build smoke
 for step; do
   case $step in
-    install | configure | build | smoke) "run_$step" ;;
+    install | resolver | configure | build | smoke) "run_$step" ;;
     *)
-      echo "unknown step '$step': expected install, configure, build or smoke" >&2
+      echo "unknown step '$step': expected install, resolver, configure, build or smoke" >&2
       exit 2
       ;;
   esac

@@ -42,7 +42,7 @@ SHARED_BUILD_FILES = tuple(f"cmake/Keyway{name}.cmake" for name in ("Dependencie
 # The steps for other compilers, libraries and processors, with their own files and their package lists in the Makefile.
 PLATFORMS = {
     "sim-compilers": ((), ("PACKAGES_CLANG", "WITH_CLANG")),
-    "test-newest-libraries": (("tests/newest_libraries/run.sh",), ()),
+    "test-newest-libraries": (("tests/newest_libraries/run.sh", "sdk/cpp/keyway/dns/exchange.hpp"), ()),
     "test-debian13": (("tests/fresh-root.sh", "cmake/install-packages.sh", "CMakePresets.json"), ()),
     "image-arm64": (("packaging/arm64",), ("PACKAGES_ARM64", "LIBRARIES_ARM64")),
 }

@@ -10,7 +10,7 @@ add_library(keyway_ctl STATIC
   cli/command.cc cli/command_help.cc cli/completion.cc cli/context.cc cli/endpoint_address.cc cli/etcd_names.cc
   cli/flag_values.cc cli/member_id.cc cli/password.cc cli/path_warnings.cc cli/process.cc
   client/client.cc client/discovery.cc client/http_get.cc client/lease_keeper.cc client/retry.cc client/rpc.cc
-  client/session.cc client/socket.cc client/watcher.cc
+  client/session.cc client/socket.cc client/tcp_dial.cc client/watcher.cc
   cluster/auth.cc cluster/cluster_history.cc
   cluster/cluster_version.cc cluster/endpoint.cc cluster/maintenance.cc cluster/member.cc
   cluster/affected_clients.cc cluster/checked_change.cc
@@ -52,7 +52,7 @@ target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE
 set_source_files_properties(plugin/plugin_try.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(keyway_ctl PUBLIC keyway_options keyway_release keyway_sdk keyway_backup keyway_go_syntax keyway_etcd_messages keyway_etcd_descriptors
                       protobuf::libprotobuf PkgConfig::KW_NGHTTP2 nlohmann_json::nlohmann_json OpenSSL::SSL
-                      OpenSSL::Crypto Threads::Threads resolv ${KEYWAY_CARES_LIBRARY}
+                      OpenSSL::Crypto Threads::Threads ${KEYWAY_CARES_LIBRARY}
                       ${CMAKE_DL_LIBS})
 # Nearly every file needs these, and they take longer to parse than the rest to compile.
 target_precompile_headers(keyway_ctl PRIVATE ${KEYWAY_COMMON_HEADERS} <nlohmann/json.hpp> <etcd/rpc.pb.h>)

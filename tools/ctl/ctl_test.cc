@@ -7,7 +7,6 @@
 #include <sstream>
 
 #include "commands.h"
-#include "client/discovery.h"
 #include "plugin/elf_file.h"
 #include "cli/flag_values.h"
 #include "output/json.h"
@@ -52,21 +51,6 @@ TEST(Flags, IdInDecimalIsToldInHexadecimal) {
   EXPECT_EQ(ParseHexId("9372538179322589801", &id),
             "strconv.ParseUint: parsing \"9372538179322589801\": value out of range; this is decimal, in "
             "hexadecimal it is 8211f1d0f64f3269");
-}
-
-// RFC 2782: one answer to one question, which it points back to.
-TEST(Discovery, EndpointsComeFromSrvRecords) {
-  using std::literals::operator""s;
-  const std::string question = "\x04_etc\x04_tcp\x01x\0\0\x21\0\x01"s;
-  const std::string target = "\1a\1x\0"s;
-  const std::string record = "\xc0\x0c\0\x21\0\x01\0\0\0\x3c\0\x0b"s;  // And 11 bytes:
-  const std::string answer = "\0\x01\x81\x80\0\x01\0\x02\0\0\0\0"s + question + record +
-                             "\0\x02\0\0\x09\x4c"s + target + record + "\0\x01\0\0\x09\x4b"s + target;
-
-  EXPECT_EQ(SrvTargets(answer, "http"), (std::vector<std::string>{"http://a.x:2379", "http://a.x:2380"}));
-  for (size_t size = 0; size < answer.size(); ++size) {
-    EXPECT_LE(SrvTargets(std::string(answer.data(), size), "http").size(), 2u);
-  }
 }
 
 struct CommandLine {

@@ -4,6 +4,7 @@
 #include "config.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <set>
 
 #include "draft.h"
@@ -158,6 +159,15 @@ void TakePeerTimeouts(Draft* draft) {
   draft->toml.Unset("transport", "keepalive_interval");
   if (settings.Number(flag) <= 5000) return;
   SetNumber(draft, flag, "transport.keepalive_interval", settings.Number(flag) / 5, {1000, 60'000, "ms"});
+}
+
+// etcd's peers use the proxy of the environment. The option is written only where it can matter.
+void TakePeerProxy(Draft* draft) {
+  if (draft->PluginOf("transport") != "transport-tcp") return;
+  for (const char* const variable : {"HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "https_proxy"}) {
+    if (const char* const value = std::getenv(variable); value != nullptr && *value != '\0')
+      return draft->toml.SetDefault("transport", "use_proxy", "true", variable);
+  }
 }
 
 // Like etcd, this takes every value but "extensive" as basic.
@@ -394,6 +404,7 @@ Failure MakePlan(Settings* settings, const Outside& outside, Plan* out) {
   TakeNode(&draft, outside.base);
   TakeMemoryLock(&draft);
   TakePeerTimeouts(&draft);
+  TakePeerProxy(&draft);
   TakeMetrics(&draft);
   TakeClients(&draft, outside.etcd_version);
   TakeTokens(&draft);

@@ -443,7 +443,7 @@ TEST_F(Dns, MembersAreTheRecordsOfTheServiceAlsoLater) {
 
   const Result unknown = Planned({"--discovery-srv=other.test"}, {}, outside);
   EXPECT_EQ(unknown.failure.exit_code, 1);
-  EXPECT_NE(unknown.failure.text.find("_etcd-server-ssl._tcp.other.test: Domain name not found"),
+  EXPECT_NE(unknown.failure.text.find("_etcd-server-ssl._tcp.other.test: no such host"),
             std::string::npos)
       << unknown.failure.text;
 }
@@ -456,8 +456,7 @@ TEST_F(Dns, AShortDomainIsCompletedByTheSearchList) {
                          {}, &settings)
                 .exit_code,
             0);
-  // Newer versions of c-ares read only the first domain of this variable.
-  setenv("LOCALDOMAIN", ARES_VERSION_MINOR < 22 ? "other test" : "test", 1);
+  setenv("LOCALDOMAIN", "other test", 1);
   const Discovered found = DiscoverMembers(settings, server.text().c_str());
   unsetenv("LOCALDOMAIN");
   EXPECT_EQ(found.own_name, "b.example.test") << found.error;

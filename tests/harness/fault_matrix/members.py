@@ -125,7 +125,7 @@ def isolated_member(scene: Scene) -> Steps:
     heal = scene.begin(scene.cluster.cut(victim, scene.cluster))
     # The other members cannot tell this fault from a crash.
     finding = yield Expected(victim.name, "is impaired|no contact with the leader", is_exported=False)
-    scene.expect_advice(finding, "network")
+    scene.expect_advice(finding, "resumes by itself")
     heal()
 
 

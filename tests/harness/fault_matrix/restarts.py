@@ -58,6 +58,6 @@ def peer_address_that_leads_nowhere(scene: Scene) -> Steps:
     address = a.directory / f"{c.name}:2380"
     moved = address.rename(a.directory / "moved")
     finding = yield Expected(c.name, f"accepts no new peer connection from {a.name},")
-    scene.expect_advice(finding, "Restart none", "peer_probe_failed")
+    scene.expect_advice(finding, "Restart none", "connect: No such file or directory")
     assert "peer_probe_failed" in a.log()
     moved.rename(address)

@@ -4,7 +4,6 @@
 #pragma once
 
 #include <string>
-#include <string_view>
 #include <vector>
 
 namespace keyway::ctl {
@@ -13,8 +12,5 @@ namespace keyway::ctl {
 // `with_plain`: also those without TLS. Returns an error text.
 std::string Discover(const std::string& domain, const std::string& service, bool with_plain,
                      std::vector<std::string>* endpoints);
-
-// The targets of an answer's SRV records as SCHEME://HOST:PORT, in the order of their priority.
-std::vector<std::string> SrvTargets(std::string_view answer, const std::string& scheme);
 
 }  // namespace keyway::ctl

@@ -52,7 +52,7 @@ std::string HearVerdict(const std::string& endpoint, const Context& context, tls
   std::string why, nothing, heard;
   const std::unique_ptr<Socket> socket = Socket::Open(endpoint, context.flags, "h2", deadline, &why, refusal);
   if (socket == nullptr) return why;
-  if (socket->Move(&nothing, &heard, deadline) != Socket::Moved::kEnded) return "";
+  if (socket->Move(&nothing, &heard, deadline + socket->lookup_time()) != Socket::Moved::kEnded) return "";
   *refusal = socket->refusal();
   return socket->why();
 }
@@ -77,9 +77,10 @@ std::unique_ptr<Connection> Connection::Open(const std::string& endpoint, const 
   *is_tls_failure = refusal != tls::Refusal::kOther;
   if (socket == nullptr) return nullptr;
   const bool is_tls = socket->is_tls();
+  const Deadline greeting_deadline = deadline + socket->lookup_time();
   std::unique_ptr<Connection> connection(new Connection(std::move(socket), context));
   while (!connection->has_greeted_) {
-    const Stepped stepped = connection->StepOnce(deadline);
+    const Stepped stepped = connection->StepOnce(greeting_deadline);
     if (stepped == Stepped::kMoved) continue;
     *why = stepped == Stepped::kTimedOut ? "no answer in time" : connection->why_;
     if (!is_tls && SpeaksTls(endpoint, connection->in_, context)) {

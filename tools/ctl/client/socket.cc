@@ -2,9 +2,7 @@
 #include "client/socket.h"
 
 #include <fcntl.h>
-#include <net/if.h>
 #include <netdb.h>
-#include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -18,9 +16,10 @@
 #include <vector>
 
 #include "cli/endpoint_address.h"
-#include "keyway/resolve.hpp"
+#include "client/tcp_dial.h"
 #include "keyway/text_file.hpp"
 #include "tls_socket/system_roots.h"
+#include "transport/http_proxy.h"
 
 namespace keyway::ctl {
 namespace {
@@ -123,28 +122,6 @@ std::string WordsOf(const tls::Failure& failure, int reason, const Flags& flags)
   }
 }
 
-// The addresses of HOST:PORT. Empty: `*why` says why.
-std::vector<Address> AddressesOf(const std::string& host, const std::string& port, std::string* why) {
-  Url url = {.host = host.substr(0, host.find('%'))};
-  if (!ParsePort(port, &url.port)) {
-    *why = "the port \"" + port + "\" is not a number in 1..65535";
-    return {};
-  }
-  if (host.empty()) {  // An endpoint without a host is on this machine.
-    std::vector<Address> loopback(2);
-    NumericAddress(Url{.host = "127.0.0.1", .port = url.port}, &loopback[0]);
-    NumericAddress(Url{.host = "::1", .port = url.port}, &loopback[1]);
-    return loopback;
-  }
-  std::vector<Address> numeric(1);
-  if (!NumericAddress(url, &numeric[0])) return ResolveHost(host, url.port, why);
-  if (url.host.size() < host.size() && numeric[0].storage.ss_family == AF_INET6) {  // fe80::1%eth0
-    reinterpret_cast<sockaddr_in6*>(&numeric[0].storage)->sin6_scope_id =
-        ::if_nametoindex(host.c_str() + url.host.size() + 1);
-  }
-  return numeric;
-}
-
 }  // namespace
 
 std::unique_ptr<Socket> Socket::Open(const std::string& endpoint, const Flags& flags,
@@ -163,6 +140,7 @@ std::unique_ptr<Socket> Socket::Open(const std::string& endpoint, const Flags& f
   socket->flags_ = &flags;
   const bool is_connected =
       is_unix ? socket->ConnectUnix(address->path) : socket->Connect(address->host, address->port, deadline);
+  deadline += socket->lookup_time_;
   if (is_connected &&
       (!UsesTls(*address, flags) || socket->StartTls(flags, server_name, protocol, deadline))) {
     return socket;
@@ -215,34 +193,47 @@ bool Socket::ConnectUnix(const std::string& path) {
   return true;
 }
 
-// Tries each address of the host. None takes the time of those behind it: it may be silent.
 bool Socket::Connect(const std::string& host, const std::string& port, Deadline deadline) {
-  const std::vector<Address> addresses = AddressesOf(host, port, &why_);
-  if (!addresses.empty() && std::chrono::steady_clock::now() >= deadline) {
-    why_ = "the DNS lookup took longer than --dial-timeout";
+  // gRPC, and therefore etcdctl, uses HTTPS_PROXY for endpoints without TLS too.
+  Url target = {.is_tls = true, .host = host};
+  if (!ParsePort(port, &target.port)) {
+    why_ = "the port \"" + port + "\" is not a number in 1..65535";
     return false;
   }
-  std::string reasons;
-  for (size_t at = 0; at < addresses.size(); ++at) {
-    const sockaddr_storage& address = addresses[at].storage;
-    const auto now = std::chrono::steady_clock::now();
-    if (fd_ >= 0) ::close(fd_);
-    fd_ = ::socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    const bool is_there =
-        fd_ >= 0 && ::connect(fd_, reinterpret_cast<const sockaddr*>(&address), addresses[at].size) == 0;
-    int error = is_there ? 0 : errno;
-    if (error == EINPROGRESS && WaitFor(POLLOUT, now + (deadline - now) / (addresses.size() - at))) {
-      socklen_t size = sizeof error;
-      ::getsockopt(fd_, SOL_SOCKET, SO_ERROR, &error, &size);
-    }
-    const int is_on = 1;
-    ::setsockopt(fd_, IPPROTO_TCP, TCP_NODELAY, &is_on, sizeof is_on);
-    if (error == 0) return true;
-    reasons += (at == 0 ? "" : "; ") + (addresses.size() == 1 ? "" : addresses[at].ToString() + ": ") +
-               (error == EINPROGRESS ? "no answer in time" : std::strerror(error));
+  const std::optional<http_proxy::Proxy> proxy = http_proxy::FindProxy(target);
+  if (!proxy.has_value()) return ConnectDirectly(target, deadline);
+  const auto now = std::chrono::steady_clock::now();
+  const Deadline proxy_deadline = now + (deadline - now) * 3 / 4;
+  if (ConnectDirectly(proxy->url, proxy_deadline) &&
+      OpenTunnel(http_proxy::FormatTunnelRequest(*proxy, target), proxy_deadline + lookup_time_)) {
+    return true;
   }
-  if (!reasons.empty()) why_ = reasons;
+  // The variable is often set for the internet only, on a machine that reaches the cluster by itself.
+  const std::string proxy_failure = "; through the proxy " + proxy->url.text + " of HTTPS_PROXY: " + why_;
+  if (ConnectDirectly(target, deadline)) return true;
+  why_ += proxy_failure;
   return false;
+}
+
+bool Socket::ConnectDirectly(const Url& target, Deadline deadline) {
+  if (fd_ >= 0) ::close(fd_);
+  const absl::StatusOr<int> fd = DialTcp(target.host, target.port, deadline + lookup_time_, &lookup_time_);
+  fd_ = fd.value_or(-1);
+  why_ = std::string(fd.status().message());
+  return fd.ok();
+}
+
+// The response is read byte by byte, because the server's first frame may follow it at once.
+bool Socket::OpenTunnel(const std::string& request, Deadline deadline) {
+  std::string response;
+  bool is_open = ::send(fd_, request.data(), request.size(), MSG_NOSIGNAL) == std::ssize(request);
+  while (is_open && !response.ends_with(http_proxy::kResponseEnd) && response.size() < http_proxy::kResponseBytesMax) {
+    char byte = 0;
+    is_open = WaitFor(POLLIN, deadline) && ::recv(fd_, &byte, 1, 0) == 1;
+    response.push_back(byte);
+  }
+  why_ = http_proxy::FindTunnelRefusal(response).value_or("");
+  return why_.empty();
 }
 
 void Socket::NoteRefusal() {

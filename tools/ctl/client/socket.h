@@ -9,6 +9,7 @@
 
 #include "cli/context.h"
 #include "keyway/tls.hpp"
+#include "keyway/url.hpp"
 
 namespace keyway::ctl {
 
@@ -35,12 +36,16 @@ class Socket {
 
   const std::string& host() const { return host_; }
   const std::string& why() const { return why_; }
+  // The time that name lookups have taken. It extends the deadline of Open().
+  std::chrono::nanoseconds lookup_time() const { return lookup_time_; }
   bool is_tls() const { return ssl_ != nullptr; }
   tls::Refusal refusal() const { return refusal_; }
 
  private:
   Socket() = default;
   bool Connect(const std::string& host, const std::string& port, Deadline deadline);
+  bool ConnectDirectly(const Url& target, Deadline deadline);
+  bool OpenTunnel(const std::string& request, Deadline deadline);
   bool ConnectUnix(const std::string& path);
   bool StartTls(const Flags& flags, const std::string& server_name, const std::string& protocol,
                 Deadline deadline);
@@ -54,6 +59,7 @@ class Socket {
   std::string host_, why_;
   tls::Refusal refusal_ = tls::Refusal::kOther;
   int fd_ = -1, wake_ = -1;
+  std::chrono::nanoseconds lookup_time_{0};
   bool is_woken_ = false;
   tls::ContextPtr context_;
   tls::SessionPtr ssl_;

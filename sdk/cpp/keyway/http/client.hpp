@@ -225,6 +225,7 @@ class Transfer {
 
   void SetLimits() {
     Set(CURLOPT_TCP_KEEPALIVE, 1L);
+    Set(CURLOPT_DNS_CACHE_TIMEOUT, 0L);  // A new connection must find a service that has moved.
     // The lookup of the host name counts as connecting, and takes five seconds for each silent name server.
     Set(CURLOPT_CONNECTTIMEOUT, std::max(kConnectTimeoutS, static_cast<long>(request_.timeout_ms / 1000)));
     Set(CURLOPT_TIMEOUT_MS, static_cast<long>(request_.timeout_ms));
