@@ -479,8 +479,7 @@ TEST_F(PluginSetTest, ChainingAuthenticatorBehindTheLastOneMustMove) {
   maps_certificates = true;
   Load(WithAuth(std::string(kAuth) + kTokens));
   maps_certificates = false;
-  EXPECT_TRUE(errors_.ends_with("r-auth passes none on; move this section before that of r-auth\n"))
-      << errors_;
+  EXPECT_TRUE(errors_.ends_with("r-auth passes none on; move this section before that of r-auth\n")) << errors_;
 }
 
 TEST_F(PluginSetTest, AuthenticatorThatNobodyCanAskIsRefused) {

@@ -24,8 +24,9 @@ constexpr size_t Aligned(size_t bytes) { return (bytes + kAlignment - 1) / kAlig
 size_t BytesOf(const kw_observed& request) {
   size_t bytes = sizeof request + request.touch_count * sizeof(kw_touch);
   const kw_caller& caller = request.caller;
-  for (const size_t text : {caller.name.len, caller.address.len + caller.trace_bytes, request.subject.len,
-                            request.role.len, request.setting_value.len}) {
+  for (const size_t text :
+       {caller.name.len, caller.address.len + caller.trace_bytes, request.subject.len, request.role.len,
+        request.setting_value.len}) {
     bytes += Aligned(text);
   }
   for (size_t i = 0; i < request.touch_count; ++i) {

@@ -14,8 +14,8 @@
 
 #include "kernel/base/clock.h"
 #include "kernel/base/inbox.h"
-#include "kernel/base/limits.h"
 #include "kernel/base/metrics.h"
+#include "kernel/base/limits.h"
 #include "keyway/observer.h"
 
 namespace keyway::core {

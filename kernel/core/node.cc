@@ -36,8 +36,7 @@ Inbox::Topic FindTopic(std::string_view frame) {
 std::unique_ptr<MemberHandle> MemberHandle::Create(CoreConfig config, CoreDeps deps, Clock* clock,
                                                    uint64_t (*thread_cpu_ns)(),
                                                    std::vector<std::string> listen_peer_urls) {
-  return std::make_unique<Node>(std::move(config), std::move(deps), clock, thread_cpu_ns,
-                                std::move(listen_peer_urls));
+  return std::make_unique<Node>(std::move(config), std::move(deps), clock, thread_cpu_ns, std::move(listen_peer_urls));
 }
 
 Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu_ns)(),

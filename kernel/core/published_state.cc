@@ -79,8 +79,7 @@ void PublishedState::Update() {
 bool PublishedState::IsLearner() const {
   const raft::Raft& raft = *parts_.raft;
   if (raft.IsVoter() || parts_.self->failed() || parts_.state->members.IsRemoved(raft.id())) return false;
-  const bool is_replaying =
-      raft.applied_index() < committed_ && !parts_.state->is_partial && state_.corrupt == 0;
+  const bool is_replaying = raft.applied_index() < committed_ && !parts_.state->is_partial && state_.corrupt == 0;
   return !is_replaying && parts_.roster->IsSelfLearner();
 }
 

@@ -28,8 +28,7 @@ bool IsProbe(const kw_request& request) {
 // API plugins enforce their clients' deadlines, but a plugin's own thread blocks until the kernel responds. The read of a
 // health probe keeps etcd's timeout, and a write must stay open while its entry may commit.
 bool HasStrictDeadline(const kw_request& request) {
-  return request.caller.kind == KW_CALLER_INTERNAL && request.kind != KW_REQ_RANGE &&
-         !Writes(*VerbOf(request), request);
+  return request.caller.kind == KW_CALLER_INTERNAL && request.kind != KW_REQ_RANGE && !Writes(*VerbOf(request), request);
 }
 
 }  // namespace
@@ -37,8 +36,8 @@ bool HasStrictDeadline(const kw_request& request) {
 Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_applied)
     : parts_(parts),
       metrics_(parts.metrics),
-      availability({parts.self, parts.raft, parts.state, parts.checkpointer, parts.damage, parts.peers,
-                    parts.metrics}),
+      availability(
+          {parts.self, parts.raft, parts.state, parts.checkpointer, parts.damage, parts.peers, parts.metrics}),
       trails(parts.self),
       intake(parts.self, parts.raft, parts.checkpointer),
       requests(parts.self, parts.raft, parts.state, &trails),
@@ -65,8 +64,9 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
               &metrics_}),
       snapshots({parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, &applier,
                  parts.executor, &metrics_, parts.damage}),
-      maintenance({parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage,
-                   &metrics_, &availability}),
+      maintenance(
+          {parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage, &metrics_,
+           &availability}),
       upgrade({parts.self, parts.raft, parts.state, parts.peers}, parts.metrics) {}
 
 // ---- the door --------------------------------------------------------------------------------------------
@@ -231,8 +231,7 @@ void Service::StartProposal(const Verb& verb, Answer&& answer) {
     const std::string refusal = admission.ExplainOversizedResponse(answer.As<kw_txn_request>().txn);
     if (!refusal.empty()) return answer.Fail({KW_RESOURCE_EXHAUSTED, KW_DETAIL_NONE}, refusal);
     // The log does not record whether a client accepts closed prefixes, so Applier cannot check the wider reads.
-    const std::string_view closed =
-        parts_.state->closed_prefixes.FindVisibleTo(answer.request(), parts_.state->mvcc->revision());
+    const std::string_view closed = parts_.state->closed_prefixes.FindVisibleTo(answer.request(), parts_.state->mvcc->revision());
     if (!closed.empty()) return answer.Fail(Failure(KW_DETAIL_PREFIX_CLOSED), ExplainClosedPrefix(closed));
   }
   parts_.self->host->CheckProposal(&answer);
@@ -374,14 +373,12 @@ void Service::RedirectClients() {
   } else if (availability.EndsWatches(/*is_redirectable=*/true)) {
     watches.hub().CancelRedirectable(Failure(KW_DETAIL_STOPPED));
   }
-  if (availability.reason() == KW_IMPAIRED_FENCED)
-    return;  // EndAll() has run, and only diagnosis is admitted.
+  if (availability.reason() == KW_IMPAIRED_FENCED) return;  // EndAll() has run, and only diagnosis is admitted.
   const std::string text = availability.Describe();
   const auto refuse = [&](Answer* answer) {
     const Outcome outcome = availability.CheckRequest(answer->request(), *VerbOf(answer->request()));
     // A renewal may have reached the leader, so its client must not hear that it had no effect.
-    if (!outcome.ok())
-      answer->Fail(IsRenewal(answer->request()) ? Failure(KW_DETAIL_TIMEOUT) : outcome, text);
+    if (!outcome.ok()) answer->Fail(IsRenewal(answer->request()) ? Failure(KW_DETAIL_TIMEOUT) : outcome, text);
   };
   proposals.OfferUnsent(refuse);
   requests.OfferWaiting([&](Answer* answer) {
@@ -416,8 +413,7 @@ void Service::Expire() {
   const auto outcome_of = [this](const kw_request& request, uint64_t since_ms) {
     if (Writes(*VerbOf(request), request)) {
       Add(parts_.self->metrics.proposals_failed, 1);
-    } else if (!is_closed_ && availability.reason() == KW_IMPAIRED_CATCHING_UP &&
-               !IsPast(request, parts_.self->now_ns)) {
+    } else if (!is_closed_ && availability.reason() == KW_IMPAIRED_CATCHING_UP && !IsPast(request, parts_.self->now_ns)) {
       return Outcome{};  // As in etcd, a read waits for this member's own apply until the client's deadline.
     }
     return TimeOutOf(request, since_ms);

@@ -6,20 +6,20 @@
 #include <atomic>
 #include <vector>
 
+#include "sockets/client_connections.h"
+#include "sockets/connection_places.h"
+#include "http1/http_mounts.h"
 #include "calls/identity_changes.h"
+#include "keyway/observer.h"
 #include "calls/left_snapshots.h"
+#include "options.h"
+#include "sockets/placement.h"
 #include "calls/redirect_pacer.h"
 #include "calls/refusals.h"
+#include "server_metrics.h"
 #include "calls/share.h"
 #include "calls/stream_budget.h"
 #include "calls/worker_thread.h"
-#include "http1/http_mounts.h"
-#include "keyway/observer.h"
-#include "options.h"
-#include "server_metrics.h"
-#include "sockets/client_connections.h"
-#include "sockets/connection_places.h"
-#include "sockets/placement.h"
 
 namespace keyway::api_etcd {
 
@@ -44,15 +44,15 @@ struct Server {
     RedirectPacer redirects;
   } refusals;
   FindingMonitor* maybe_findings = nullptr;
-  TlsProvider* tls = nullptr;            // NULL without an https listener.
-  std::vector<IoThread*> io_threads;     // Those that serve; not the one of the handshakes.
+  TlsProvider* tls = nullptr;         // NULL without an https listener.
+  std::vector<IoThread*> io_threads;  // Those that serve; not the one of the handshakes.
   IoThread* handshake_thread = nullptr;  // NULL without an https listener.
   ConnectionPlaces connections;
   ClientConnections clients;
   Placement placement;
-  Budget bytes;          // Memory for clients.
-  Budget places;         // Requests in the kernel.
-  StreamBudget streams;  // Memory for watches and open streams.
+  Budget bytes;             // Memory for clients.
+  Budget places;            // Requests in the kernel.
+  StreamBudget streams;     // Memory for watches and open streams.
   struct {
     WorkerThread json{"api-etcd/json"}, backup{"api-etcd/backup"};
   } workers;
@@ -110,8 +110,7 @@ struct Server {
     return is_known && __atomic_load_n(&state->no_space, __ATOMIC_RELAXED) != 0;
   }
   bool is_short_of_memory() const {
-    const bool is_known =
-        state->size >= offsetof(kw_node_state, short_of_memory) + sizeof(state->short_of_memory);
+    const bool is_known = state->size >= offsetof(kw_node_state, short_of_memory) + sizeof(state->short_of_memory);
     return is_known && __atomic_load_n(&state->short_of_memory, __ATOMIC_RELAXED) != 0;
   }
   // Returns the number of connections that can cause a memory shortage. By default, they take an eighth of the limit.

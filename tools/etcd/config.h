@@ -9,8 +9,8 @@
 #include <string>
 #include <vector>
 
-#include "flags.h"
 #include "host/common/base_config.h"
+#include "flags.h"
 #include "log_files.h"
 
 namespace keyway::etcd_flags {

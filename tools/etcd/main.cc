@@ -25,16 +25,16 @@
 #include "data_dir.h"
 #include "discovery.h"
 #include "discovery_service.h"
-#include "host/common/generated_config.h"
-#include "host/common/installation.h"
-#include "host/common/restart_check.h"
 #include "keyway/build_info.h"
 #include "keyway/process.hpp"
 #include "process/runtime.h"
 #include "restart_check.h"
 #include "subprocess.h"
-#include "text/calendar_time.h"
 #include "toml.h"
+#include "host/common/generated_config.h"
+#include "host/common/installation.h"
+#include "host/common/restart_check.h"
+#include "text/calendar_time.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -47,15 +47,16 @@ int Fail(const std::string& text, int exit_code = 1) {
   return exit_code;
 }
 
-std::string FormatNow() { return FormatCalendarTime("%Y-%m-%dT%H:%M:%SZ", std::time(nullptr)); }
+std::string FormatNow() {
+  return FormatCalendarTime("%Y-%m-%dT%H:%M:%SZ", std::time(nullptr));
+}
 
 // Like etcd, this also logs a fatal line, because start scripts wait for one.
 int FailStart(const Settings& settings, const Failure& failure, const LogOutputs& log = {}) {
   log.Write("etcd (Keyway): " + failure.text + "\n");
-  if (settings.wants_config || settings.wants_check || settings.Value("log-format") == "console")
-    return failure.exit_code;
-  log.Write(R"({"level":"fatal","ts":")" + FormatNow() +
-            R"(","caller":"etcd","msg":"the server failed","error":)" + Quoted(failure.text) + "}\n");
+  if (settings.wants_config || settings.wants_check || settings.Value("log-format") == "console") return failure.exit_code;
+  log.Write(R"({"level":"fatal","ts":")" + FormatNow() + R"(","caller":"etcd","msg":"the server failed","error":)" +
+            Quoted(failure.text) + "}\n");
   return failure.exit_code;
 }
 
@@ -102,8 +103,7 @@ void PrintHelp() {
     std::string text(flag.text);
     if (flag.fate == Fate::kOption) text = DescribeOption(flag);
     if (flag.fate == Fate::kNothing) text = "No effect: " + text + ".";
-    if (flag.fate == Fate::kRefused)
-      text = "Refused where a new member would need it, and otherwise ignored: " + text + ".";
+    if (flag.fate == Fate::kRefused) text = "Refused where a new member would need it, and otherwise ignored: " + text + ".";
     std::printf("  --%s '%s'\n    %s\n", std::string(flag.name).c_str(), std::string(flag.fallback).c_str(),
                 text.c_str());
   }
@@ -246,13 +246,10 @@ bool JoinsOtherMembers(const Settings& settings) {
 }
 
 // Makes the data directory this process's own, which includes adopting etcd's data. Returns an error text.
-std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* settings, DataDir* data_dir,
-                        LogOutputs* log) {
+std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* settings, DataDir* data_dir, LogOutputs* log) {
   const std::string path = DataDirOf(*settings);
-  if (!data_dir->Claim())
-    return path + ": locked: another process uses this directory. Stop that process first";
-  const auto prepare = [&](const Plan& plan, const DataDir* maybe_attempt_dir,
-                           std::vector<std::string> warnings) {
+  if (!data_dir->Claim()) return path + ": locked: another process uses this directory. Stop that process first";
+  const auto prepare = [&](const Plan& plan, const DataDir* maybe_attempt_dir, std::vector<std::string> warnings) {
     const std::string error = OpenLog(plan, user_umask, log, &warnings);
     WarnOnce(warnings, plan, *log);
     if (!error.empty()) return Failure{1, error};
@@ -261,10 +258,8 @@ std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* set
   const absl::Status adopted = AdoptEtcdData(*settings, outside, *data_dir, prepare, *log);
   if (!adopted.ok()) return "cannot adopt etcd's data in " + path + ": " + std::string(adopted.message());
   if (JoinsOtherMembers(*settings) && data_dir->ForgetDeletedMember()) {
-    settings->warnings.push_back(
-        path +
-        "/member was removed, so this node joins as a new member, as in etcd. Its old data "
-        "moves to a directory removed-N. Keep that directory until the node has joined");
+    settings->warnings.push_back(path + "/member was removed, so this node joins as a new member, as in etcd. Its old data "
+                                 "moves to a directory removed-N. Keep that directory until the node has joined");
   }
   std::string error = data_dir->Check();
   if (error.empty()) error = data_dir->CheckPlaces(outside.base);
@@ -336,8 +331,7 @@ int Main(int argc, char** argv) {
   base_config::BaseConfig base;
   failure = LoadBase(FindInstallationRoot(), &settings, &base);
   if (failure.exit_code != 0) return FailStart(settings, failure);
-  DataDir data_dir(DataDirOf(settings), StoreDirOf(settings, base), settings.Value("wal-dir"),
-                   settings.Value("base-config"));
+  DataDir data_dir(DataDirOf(settings), StoreDirOf(settings, base), settings.Value("wal-dir"), settings.Value("base-config"));
   Outside outside = {[](const Settings& all, const std::string&) { return DiscoverMembers(all); },
                      version == nullptr ? "" : version, data_dir.history(), DefaultRouteAddress()};
   outside.base = std::move(base);

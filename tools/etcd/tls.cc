@@ -214,8 +214,7 @@ void RequireSecretToken(Draft* draft, const std::string& weakness) {
 }
 
 void TakePeerFiles(Draft* draft) {
-  if (FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).size() != 2 &&
-      !BaseUses(*draft, {"peer_cert_file"})) {
+  if (FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).size() != 2 && !BaseUses(*draft, {"peer_cert_file"})) {
     return draft->Fail("--peer-cert-file and --peer-key-file must be set together");
   }
   draft->SetText("auth-mtls", "peer_cert_file", "peer-cert-file");
@@ -226,10 +225,9 @@ void TakePeerFiles(Draft* draft) {
   draft->SetText("auth-mtls", "peer_crl_file", "peer-crl-file");
   SetAllowList(draft, "peer_allowed_cns", "peer-cert-allowed-cn");
   SetAllowList(draft, "peer_allowed_hostnames", "peer-cert-allowed-hostname");
-  bool verifies_dialers =
-      !FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-client-cert-auth", "peer-crl-file",
-                           "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})
-           .empty();
+  bool verifies_dialers = !FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-client-cert-auth", "peer-crl-file",
+                                               "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})
+                               .empty();
   if (verifies_dialers && draft->toml.Get("auth-mtls", "peer_verification") == Quoted("server-only")) {
     draft->toml.Unset("auth-mtls", "peer_verification");
   }
@@ -297,8 +295,7 @@ bool UsesUriNames(const Draft& draft) {
     return true;
   }
   const tls::BioPtr file(BIO_new_file(draft.settings.Value("peer-cert-file").c_str(), "r"));
-  const tls::X509Ptr own(file == nullptr ? nullptr
-                                         : PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr));
+  const tls::X509Ptr own(file == nullptr ? nullptr : PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr));
   ERR_clear_error();
   return own != nullptr && tls::HasOnlyUriNames(own.get());
 }
@@ -314,8 +311,7 @@ bool TakePeerTls(Draft* draft) {
       draft->Warn(flag, "does not protect the peer port, because no URL in --listen-peer-urls uses TLS");
     }
   }
-  if (!FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).empty() ||
-      BaseUses(*draft, {"peer_cert_file"})) {
+  if (!FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).empty() || BaseUses(*draft, {"peer_cert_file"})) {
     TakePeerFiles(draft);
   } else if (draft->settings.IsOn("peer-auto-tls")) {
     TakePeerAutoTls(draft);

@@ -8,11 +8,11 @@
 #include <string>
 #include <string_view>
 
-#include "calls/methods.h"
 #include "codec/arena.h"
+#include "sockets/buffer.h"
 #include "codec/errors.h"
 #include "keyway/kernel.h"
-#include "sockets/buffer.h"
+#include "calls/methods.h"
 
 namespace keyway::api_etcd {
 
@@ -72,8 +72,7 @@ struct Call final : Posted {
   Buffer input;   // what the request's slices point into
   Arena arena;
   std::string text;
-  const void* response_options =
-      nullptr;  // In `arena`: the parts of a cold RPC's request that shape its response.
+  const void* response_options = nullptr;  // In `arena`: the parts of a cold RPC's request that shape its response.
   // Of the account.
   size_t input_bytes = 0;   // What `input` counts for.
   size_t answer_bytes = 0;  // What the answer counts for until it is there.

@@ -161,11 +161,10 @@ void GatewayCall::OnBody(std::string_view bytes) {
   const size_t bytes_max = connection_->io()->server().options.receive_bytes_max() * growth;
   const size_t unsent = call_ == nullptr ? 0 : call_->unsent_bytes();
   if (account.MustRefuse(bytes.size()) || unsent + body_.bytes() + bytes.size() > bytes_max) {
-    return Fail(
-        {KW_RESOURCE_EXHAUSTED,
-         "the request is too large: a JSON body may have " + std::to_string(bytes_max) +
-             " bytes, and must fit into the connection's share of client_buffer_bytes. Send less data, or "
-             "raise request_bytes_max (--max-request-bytes)"});
+    return Fail({KW_RESOURCE_EXHAUSTED,
+                 "the request is too large: a JSON body may have " + std::to_string(bytes_max) +
+                     " bytes, and must fit into the connection's share of client_buffer_bytes. Send less data, or "
+                     "raise request_bytes_max (--max-request-bytes)"});
   }
   body_.Add(bytes);
   CountBody();
@@ -255,8 +254,8 @@ void GatewayCall::OnLocalMessage(std::string_view message) {
 
 void GatewayCall::OnLocalPart(std::string_view part, size_t bytes_left) {
   if (maybe_transcoder_ == nullptr) {
-    maybe_transcoder_ = std::make_shared<JsonTranscoder>(signature_.response_type, part.size() + bytes_left,
-                                                         kWholeJsonBytesMax);
+    maybe_transcoder_ =
+        std::make_shared<JsonTranscoder>(signature_.response_type, part.size() + bytes_left, kWholeJsonBytesMax);
   }
   Translate(true, part);
 }

@@ -174,8 +174,7 @@ bool HttpQuery::CheckHost(const HttpRequest& request) {
   const Options& options = io_->server().options;
   const bool is_allowed = options.host_names_enforced && connection_->role() != PortRole::kProbes
                               ? IsListedName(request.host, options.host_names)
-                              : !MayBeFromBrowser(request) ||
-                                    IsOwnName(request.host, options.own_host_names) ||
+                              : !MayBeFromBrowser(request) || IsOwnName(request.host, options.own_host_names) ||
                                     !IsOnLoopback(connection_->fd());
   if (is_allowed) return true;
   HttpResponse response;
@@ -349,8 +348,7 @@ bool HttpQuery::StartLifecycleProbe(std::string_view path) {
   // API requests wait, as over gRPC. A client may take a status of 503 as final.
   const bool is_of_api = path.starts_with("/v3/") || path.starts_with("/v3beta/") || path == "/version";
   if (server.is_loading() && !is_of_api) {
-    const bool is_liveness =
-        path == "/keyway/alive" || path == "/livez" || path == "/livez/serializable_read";
+    const bool is_liveness = path == "/keyway/alive" || path == "/livez" || path == "/livez/serializable_read";
     Respond(ProbeResponse(is_liveness ? "" : "the node is loading its store"));
   } else if (path == "/keyway/alive") {
     StartStatus(Kind::kAlive);

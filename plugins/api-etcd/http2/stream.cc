@@ -28,8 +28,7 @@ constexpr uint64_t kExpirySlackNs = 1'000'000'000;
 // RFC 9110, section 11: the case of the scheme does not matter, and several spaces may follow it.
 std::string_view RemoveBearerScheme(std::string_view value) {
   constexpr std::string_view kScheme = "Bearer ";
-  if (value.size() < kScheme.size() || strncasecmp(value.data(), kScheme.data(), kScheme.size()) != 0)
-    return value;
+  if (value.size() < kScheme.size() || strncasecmp(value.data(), kScheme.data(), kScheme.size()) != 0) return value;
   return value.substr(std::min(value.find_first_not_of(' ', kScheme.size()), value.size()));
 }
 
@@ -298,22 +297,18 @@ void Stream::StartHandler() {
   if (!CountAsOpen()) return;
   handler_ = MakeStreamHandler(this);
   // A unary RPC without a handler needs no timer: StartUnary() checks its token.
-  if (handler_ == nullptr || token_user_ == nullptr || token_user_->principal.kind == KW_CALLER_ANONYMOUS)
-    return;
+  if (handler_ == nullptr || token_user_ == nullptr || token_user_->principal.kind == KW_CALLER_ANONYMOUS) return;
   const Rpc rpc = method()->rpc;
   // These send the data of one moment, at which the token was valid. etcd's clients cannot resume them.
   const bool is_download = rpc == Rpc::kSnapshot || rpc == Rpc::kRangeStream;
-  if (is_finished_ || is_recipe_step() || IsForEverybody(rpc) ||
-      (is_download && token_user_->is_of_password())) {
+  if (is_finished_ || is_recipe_step() || IsForEverybody(rpc) || (is_download && token_user_->is_of_password())) {
     return;
   }
-  handler_ =
-      std::make_unique<TokenMonitor>(this, std::move(handler_), token_user_, [this] { OnTokenInvalid(); });
+  handler_ = std::make_unique<TokenMonitor>(this, std::move(handler_), token_user_, [this] { OnTokenInvalid(); });
   StreamTimer& timer = rare().expiry_timer;
   timer.stream = this;
   timer.fire = [](TimerWheel::Timer* fired) { static_cast<StreamTimer*>(fired)->stream->OnTokenInvalid(); };
-  if (token_user_->expires_ns != UINT64_MAX && !OutlivesToken())
-    io()->timers().Set(&timer, token_user_->expires_ns);
+  if (token_user_->expires_ns != UINT64_MAX && !OutlivesToken()) io()->timers().Set(&timer, token_user_->expires_ns);
 }
 
 // Only the status tells the client. Several clients crash on a watch response that they did not request.
@@ -326,8 +321,8 @@ void Stream::OnTokenInvalid() {
   const bool can_log_in_again = token_user_->is_of_password() || token_user_->token.starts_with(kLoginPrefix);
   if (!can_log_in_again) {
     const bool has_expired = io()->now_ns() + kExpirySlackNs >= token_user_->expires_ns;
-    return Finish(InvalidToken(token_user_->token, has_expired ? "expired: the token has expired"
-                                                               : "other: the token is no longer valid"));
+    return Finish(InvalidToken(token_user_->token,
+                               has_expired ? "expired: the token has expired" : "other: the token is no longer valid"));
   }
   Status status = FromDetail(KW_DETAIL_INVALID_AUTH_TOKEN);
   // etcd's clients log in again and resume a watch after Unavailable. Unauthenticated would end it permanently.
@@ -601,8 +596,7 @@ void Stream::Submit(Call* call) {
   caller = this->caller();
   // As in etcd, any verified certificate may read what all users may. Patroni 3 lists the members before it logs in.
   const bool is_for_any_user = method()->rpc == Rpc::kMemberList || method()->rpc == Rpc::kStatus;
-  if (is_for_any_user && caller.kind == KW_CALLER_ANONYMOUS && !has_token_ &&
-      session_->connection()->has_certificate()) {
+  if (is_for_any_user && caller.kind == KW_CALLER_ANONYMOUS && !has_token_ && session_->connection()->has_certificate()) {
     caller.kind = KW_CALLER_USER;
     caller.name = Slice("(client certificate)");
   }

@@ -14,14 +14,14 @@
 #include <vector>
 
 #include "calls/account.h"
+#include "http2/body.h"
 #include "calls/call.h"
 #include "calls/redirect_pacer.h"
-#include "calls/token.h"
 #include "http1/http_routes.h"
-#include "http2/body.h"
-#include "http2/request_head.h"
 #include "options.h"
+#include "http2/request_head.h"
 #include "sockets/timer_wheel.h"
+#include "calls/token.h"
 
 namespace keyway::api_etcd {
 
@@ -167,11 +167,11 @@ class Stream final : public CallOwner, public HttpExchange {
     Buffer to_compress;             // The one that is being written.
     std::string encoded_text;       // Of the error.
     std::string_view http_status;   // Of a request that is no RPC, see Refuse().
-    StreamTimer leader_timer;       // Polls the state of the member.
+    StreamTimer leader_timer;  // Polls the state of the member.
     uint64_t held_until_ns = 0;  // The end of the wait for a starting member, or of the delay of a refusal.
     bool awaits_start = false;
     bool has_http_error = false;  // An HTTP request was answered with an error before its end.
-    StreamTimer expiry_timer;     // Ends the RPC when its token expires.
+    StreamTimer expiry_timer;  // Ends the RPC when its token expires.
     bool is_recipe_step = false;  // It has the user of a recipe, whose own stream monitors the token.
   };
 
@@ -203,9 +203,7 @@ class Stream final : public CallOwner, public HttpExchange {
   // Returns true if the RPC has to wait. StartGrpc() then runs again later.
   bool AwaitStartedMember();
   // Returns whether the RPC has not begun, so that its messages must wait.
-  bool is_held() const {
-    return token_question_ != nullptr || (maybe_rare_ != nullptr && maybe_rare_->awaits_start);
-  }
+  bool is_held() const { return token_question_ != nullptr || (maybe_rare_ != nullptr && maybe_rare_->awaits_start); }
   // These return whether a new RPC, or an open stream, ends with "no leader".
   bool LacksRequiredLeader();
   bool HasLostRequiredLeader();
@@ -259,7 +257,7 @@ class Stream final : public CallOwner, public HttpExchange {
   bool has_token_ = false;
   bool has_token_field_ = false;  // It counts more than `authorization`.
   bool is_started_ = false;       // counted in the metrics
-  bool is_finished_ = false;      // the status is known
+  bool is_finished_ = false;  // the status is known
   bool is_http_ = false;
   bool is_processing_ = false;
   bool is_head_only_ = false;  // what the client wants of an answer over plain HTTP

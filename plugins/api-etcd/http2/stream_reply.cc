@@ -80,7 +80,8 @@ void Stream::SubmitTrailersOnly() {
   const std::string_view http_status = maybe_rare_ == nullptr ? std::string_view() : maybe_rare_->http_status;
   const std::string_view text = error_text();
   const nghttp2_nv fields[] = {Field(":status", http_status.empty() ? "200" : http_status, true),
-                               MakeContentTypeField(), Field("grpc-status", kCodeTexts[code_], true),
+                               MakeContentTypeField(),
+                               Field("grpc-status", kCodeTexts[code_], true),
                                Field("grpc-message", text, false)};
   nghttp2_submit_response(session_->raw(), id_, fields, std::size(fields), nullptr);
 }
@@ -250,8 +251,7 @@ void Stream::WriteFrames(size_t count, uint8_t flags) {
   while (count != 0) {
     const size_t length = body_.BeginFrame(count);
     count -= length;
-    body_.CopyOut(session_->AppendDataFrame(id_, count == 0 ? flags : uint8_t{NGHTTP2_FLAG_NONE}, length),
-                  length);
+    body_.CopyOut(session_->AppendDataFrame(id_, count == 0 ? flags : uint8_t{NGHTTP2_FLAG_NONE}, length), length);
   }
   CountUnsent();
   if (is_finished_) return;

@@ -161,7 +161,9 @@ void IoThread::FreeHandshakeSlot(Connection* connection) {
   handshakes_.erase(connection->handshake_slot);
 }
 
-IoThread* IoThread::NextServingThread() { return server_->io_threads[server_->placement.Place(now_ns_)]; }
+IoThread* IoThread::NextServingThread() {
+  return server_->io_threads[server_->placement.Place(now_ns_)];
+}
 
 void IoThread::QueueReauthentication(Connection* connection) {
   if (std::exchange(connection->is_to_reauthenticate, true)) return;
@@ -440,8 +442,8 @@ void IoThread::PollOnce() {
   epoll_event events[kEventsMax];
   int timeout_ms = timers_.NextMs(now_ns_);
   if (!waiting_.empty() && (timeout_ms < 0 || timeout_ms > kStepIntervalMs)) timeout_ms = kStepIntervalMs;
-  const bool has_more = !output_.dirty.empty() || !to_reauthenticate_.empty() || HasMessagesToHandle() ||
-                        undelivered_ != nullptr;
+  const bool has_more =
+      !output_.dirty.empty() || !to_reauthenticate_.empty() || HasMessagesToHandle() || undelivered_ != nullptr;
   if (has_more || !batch_.empty()) timeout_ms = 0;
   if (timeout_ms != 0) {
     is_asleep_.store(true, std::memory_order_seq_cst);

@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "api_fixture.h"
-#include "http1/http1.h"
 #include "http2/gzip.h"
+#include "http1/http1.h"
 #include "keyway/plugin.hpp"
 
 namespace keyway::api_etcd::testing {

@@ -53,15 +53,13 @@ std::string UsePemFile(SSL_CTX* context, const std::string& path, bool (*use)(SS
   if (!error.empty()) return error;
   if (text.find("-----BEGIN ") == std::string::npos) return "the file is not in PEM format";
   ERR_clear_error();
-  if (!use(context, Slice(text)))
-    return ERR_peek_error() == 0 ? "the file has another kind of PEM" : tls::LastError();
+  if (!use(context, Slice(text))) return ERR_peek_error() == 0 ? "the file has another kind of PEM" : tls::LastError();
   ERR_clear_error();  // Reading to the end of a bundle leaves an error.
   return "";
 }
 
 bool TrustCertificates(SSL_CTX* context, kw_slice pem) {
-  STACK_OF(X509_INFO)* const items =
-      PEM_X509_INFO_read_bio(tls::Memory(pem).get(), nullptr, nullptr, nullptr);
+  STACK_OF(X509_INFO)* const items = PEM_X509_INFO_read_bio(tls::Memory(pem).get(), nullptr, nullptr, nullptr);
   bool has_certificate = false;
   for (int i = 0; i < sk_X509_INFO_num(items); ++i) {
     X509* const certificate = sk_X509_INFO_value(items, i)->x509;
@@ -81,8 +79,7 @@ bool UsePrivateKey(SSL_CTX* context, kw_slice pem) {
 // A bundled OpenSSL looks for CAs where the build machine has them, which may not be where this system has them.
 void TrustSystemRoots(SSL_CTX* context) {
   SSL_CTX_set_default_verify_paths(context);
-  if (::access(X509_get_default_cert_file(), R_OK) != 0)
-    TrustCertificates(context, Slice(tls::SystemRoots()));
+  if (::access(X509_get_default_cert_file(), R_OK) != 0) TrustCertificates(context, Slice(tls::SystemRoots()));
 }
 
 // What the flags name, in a context. Returns an error text.
@@ -149,9 +146,8 @@ std::unique_ptr<Socket> Socket::Open(const std::string& endpoint, const Flags& f
   const bool lacks_tls =
       socket->refusal_ == tls::Refusal::kNotTls || socket->refusal_ == tls::Refusal::kOther;
   if (is_connected && is_unix && lacks_tls) {
-    *why =
-        "the TLS handshake failed. If the socket has no TLS, use unix:// without --cacert, --cert and --key, "
-        "or their variables";
+    *why = "the TLS handshake failed. If the socket has no TLS, use unix:// without --cacert, --cert and --key, "
+           "or their variables";
   }
   if (maybe_refusal != nullptr) *maybe_refusal = socket->refusal_;
   return nullptr;
