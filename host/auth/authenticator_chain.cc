@@ -184,7 +184,7 @@ class AuthenticationCall final : public ChainedCall {
     }
     uint64_t timeout_ns = evidence_.kind == KW_EVIDENCE_PASSWORD ? link().login_timeout_ns : kTokenTimeoutNs;
     if (may_bypass_directory()) timeout_ns = kRootBypassNs;
-    return link().runner->Ask(evidence_, timeout_ns, FindLongSessionWriter(), &identity_, completion);
+    return link().runner->Ask(evidence_, timeout_ns, FindDepartureWriter(), &identity_, completion);
   }
 
   // Returns why a login plugin must not see this password, or NULL.
@@ -244,8 +244,14 @@ class AuthenticationCall final : public ChainedCall {
                                                                                  : nullptr;
   }
 
-  bool HasClientLeft() const {
+  // Returns the writer that tells whether the client has left, or NULL if the API plugin does not support that.
+  const kw_writer* FindDepartureWriter() const {
     const kw_writer* const writer = FindLongSessionWriter();
+    return writer != nullptr && (arguments_.maybe_client->flags & KW_CLIENT_TELLS_DEPARTURE) != 0 ? writer : nullptr;
+  }
+
+  bool HasClientLeft() const {
+    const kw_writer* const writer = FindDepartureWriter();
     return writer != nullptr && writer->write(writer->self, {}) == KW_CANCELLED;
   }
 

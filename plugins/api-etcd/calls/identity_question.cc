@@ -26,6 +26,7 @@ void IdentityQuestion::Prepare() {
                             self->long_session_.append(View(bytes));
                             return KW_OK;
                           }};
+  client_.flags = KW_CLIENT_TELLS_DEPARTURE;
   client_.long_session = &long_session_writer_;
   sealed_.size = sizeof sealed_;
   io_->AddOutstanding();

@@ -49,7 +49,9 @@ typedef struct kw_principal {
   uint64_t lifetime_ns;
   const kw_writer *groups;  /* [done] set by the host. EXTERNAL: call write() once for each group */
   /* [done] set by the host. PASSWORD with EXTERNAL: write a session token of at most 2040 bytes, which this
-   * authenticator accepts as TOKEN on every member, with the same groups. With login(), the host does this. */
+   * authenticator accepts as TOKEN on every member, with the same groups. With login(), the host does this.
+   * Since 1.8, write an empty slice when a call leaves the plugin's queue. CANCELLED means that its client has left. While
+   * that queue moves, the passwords in it have no deadline. */
   const kw_writer *session;
 } kw_principal;
 

@@ -75,6 +75,9 @@ typedef struct kw_exposition {
 
 /* Since 1.2: the result of identify(). The caller sets `size`. */
 enum { KW_CLIENT_PASSWORD_IS_TOKEN = 1 /* the password is a token, and serves as the session token */ };
+/* Since 1.8. The caller may set this flag. The host then also writes empty slices to `long_session`, on any thread. Return
+ * CANCELLED for those once the client has left, so that the check of its password can be skipped. */
+enum { KW_CLIENT_TELLS_DEPARTURE = 2 };
 enum { KW_CLIENT_NAME_BYTES_MAX = 4096 };
 typedef struct kw_client {
   uint32_t size, flags; /* KW_CLIENT_ */

@@ -804,7 +804,7 @@ typedef struct kw_kernel {
   void (*hold_record)(const kw_host *host, kw_slice record);
   void (*release_record)(const kw_host *host, kw_slice record);
   /* [any] Tells the observers (keyway/observer.h) of what the plugin has ended by itself: LOGIN, REFUSED. Copies what
-   * it keeps, and fills in when that was. */
+   * it keeps, and fills in when that was. Since 1.8, the plugin may give the arrival in at_ns[KW_AT_SUBMIT]. */
   void (*observe)(const kw_host *host, const kw_observed *request);
 } kw_kernel;
 

@@ -63,7 +63,7 @@ enum {
 
 /* When it got how far. Those within the kernel are as exact as a turn of the core thread. */
 enum {
-  KW_AT_SUBMIT = 0,  /* the API plugin has handed it over */
+  KW_AT_SUBMIT = 0,  /* it has arrived; for most API plugins, that is when they submit it */
   KW_AT_ADMIT = 1,   /* the kernel has looked at it */
   KW_AT_PROPOSE = 2, /* the members were asked: for a place in their logs, or whether a read is up to date */
   KW_AT_COMMIT = 3,  /* enough of them have it in their logs, or have answered */
