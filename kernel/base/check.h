@@ -3,13 +3,22 @@
 // Assertions that stay on in release: a broken invariant stops the node rather than guess.
 #pragma once
 
+#include <poll.h>
+#include <unistd.h>
+
 #include <cstdio>
 #include <cstdlib>
 
 namespace keyway {
 
 [[noreturn]] inline void CheckFailed(const char* file, int line, const char* condition) {
-  std::fprintf(stderr, "%s:%d: CHECK failed: %s\n", file, line, condition);
+  // A full pipe must not keep the process alive. One that has space takes a text of this size without waiting.
+  char text[1024];
+  const int size = std::snprintf(text, sizeof text, "%.400s:%d: CHECK failed: %.500s\n", file, line, condition);
+  pollfd output = {.fd = STDERR_FILENO, .events = POLLOUT, .revents = 0};
+  if (::poll(&output, 1, /*timeout=*/100) != 0) {
+    [[maybe_unused]] const ssize_t written = ::write(output.fd, text, static_cast<size_t>(size));
+  }
   std::abort();
 }
 

@@ -63,6 +63,7 @@ FORBIDDEN_SYSTEM = re.compile(
 SYSTEM_ALLOWED = {
     "kernel/plugin/loader.cc": {"dlfcn.h", "fcntl.h", "sys/stat.h", "filesystem"},
     "kernel/base/futex.h": {"linux/futex.h"},
+    "kernel/base/check.h": {"poll.h"},
     "kernel/base/log.cc": {"poll.h"},
 }
 # Whose files are trusted is the same for keywayd and for keywayctl.

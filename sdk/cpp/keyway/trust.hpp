@@ -4,6 +4,7 @@
 // place and the remedy, and nothing if all is well. [any]
 #pragma once
 
+#include <sys/auxv.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -21,8 +22,11 @@ namespace keyway {
 inline bool IsTrusted(uid_t owner) {
   if (owner == 0 || owner == ::geteuid()) return true;
   struct stat info;
-  return (::stat("/proc/self/exe", &info) == 0 && info.st_uid == owner) ||
-         (::stat("/", &info) == 0 && info.st_uid == owner);
+  // Without /proc, the path that was passed to exec() names the program, unless it is relative.
+  const auto* const started = reinterpret_cast<const char*>(::getauxval(AT_EXECFN));
+  const bool has_program = ::stat("/proc/self/exe", &info) == 0 ||
+                           (started != nullptr && started[0] == '/' && ::stat(started, &info) == 0);
+  return (has_program && info.st_uid == owner) || (::stat("/", &info) == 0 && info.st_uid == owner);
 }
 
 // Calls `visit(place, its lstat)` for each folder and link on the way as the system goes it, and for its end, until one
