@@ -232,13 +232,16 @@ def test_the_check_verifies_the_whole_chain_of_the_peer_certificate(make_etcd, t
     root = pki.Authority(tmp_path, "root")
     host = "subjectAltName=IP:127.0.0.1"
 
-    def check(issuer, *extensions, days=2):
+    def check(issuer, *extensions, days=2, more=(), is_revoked=False):
         """etcd keeps running on its own files, as it does on open connections."""
         trusted, own = tmp_path / "trusted.pem", issue(issuer, "/CN=member", *extensions)
         renew = ["openssl", "x509", "-in", root.cert, "-key", root.directory / "root-key.pem", "-out", trusted]
         subprocess.run([*renew, "-days", str(days)], check=True, capture_output=True)
         flags = [f"--peer-cert-file={own.cert}", f"--peer-key-file={own.key}", f"--peer-trusted-ca-file={trusted}"]
-        done = run_check(node, *flags, "--peer-crl-file=")
+        if is_revoked:
+            root.revoke(own)
+        (tmp_path / "list.pem").write_text(root.list_text())
+        done = run_check(node, *flags, f"--peer-crl-file={tmp_path / 'list.pem'}", *more)
         assert done.returncode == int("Obstacle" in done.stdout), done.stdout
         return done.stdout
 
@@ -247,6 +250,9 @@ def test_the_check_verifies_the_whole_chain_of_the_peer_certificate(make_etcd, t
     assert re.search("Obstacle: .* no trusted CA", check(pki.Authority(tmp_path / "other", "root"), host))
     assert re.search("Obstacle: .* not allow clientAuth", check(root, host, "extendedKeyUsage=serverAuth"))
     assert re.search("Obstacle: .* no SAN for 127.0.0.1", check(root, "subjectAltName=IP:127.0.0.2"))
+    assert re.search("Obstacle: .* revoked", check(root, host, is_revoked=True))
+    assert re.search("Obstacle: .* CN is not in", check(root, host, more=["--peer-cert-allowed-cn=other"]))
+    assert "No obstacle" in check(root, host, more=["--peer-cert-allowed-hostname=127.0.0.1"])
 
 
 @pytest.mark.slow

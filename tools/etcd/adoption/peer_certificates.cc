@@ -22,6 +22,25 @@ std::string ReadPemOfFlag(const Settings& settings, const char* flag) {
   return settings.IsGiven(flag) && ReadPemFile(settings.Value(flag), kBytesMax, &text).empty() ? text : "";
 }
 
+// Returns why the names of a valid certificate are refused, or an empty text.
+std::string FindRefusedName(const Settings& settings, X509* leaf, const std::vector<std::string>& hosts) {
+  const auto is_excluded = [&](const char* flag, const auto& matches) {
+    return settings.IsGiven(flag) && std::ranges::none_of(settings.given.at(flag).items, matches);
+  };
+  const auto has_san = [&](const std::string& name) {
+    return tls::IsFor(leaf, name) || tls::MatchesUri(leaf, name);
+  };
+  if (is_excluded("peer-cert-allowed-cn",
+                  [&](const std::string& name) { return name == tls::CommonNameOf(leaf); })) {
+    return "its CN is not in --peer-cert-allowed-cn";
+  }
+  if (is_excluded("peer-cert-allowed-hostname", has_san))
+    return "no SAN matches --peer-cert-allowed-hostname";
+  const bool needs_host =
+      !hosts.empty() && !(settings.IsOn("peer-skip-client-san-verification") && tls::HasOnlyUriNames(leaf));
+  return needs_host && std::ranges::none_of(hosts, has_san) ? "it has no SAN for " + hosts.front() : "";
+}
+
 // `hosts` is empty for the certificate with which the member dials. Otherwise the certificate must be for one of them.
 absl::Status CheckChainOfFlag(const Settings& settings, const char* flag, X509_STORE* store,
                               const std::vector<std::string>& hosts) {
@@ -34,14 +53,12 @@ absl::Status CheckChainOfFlag(const Settings& settings, const char* flag, X509_S
                        {.usages = static_cast<uint32_t>(hosts.empty() ? XKU_SSL_CLIENT : XKU_SSL_SERVER),
                         .time_s = std::time(nullptr),
                         .security_level = tls::ReadSystemSecurityLevel()});
-  const bool has_host =
-      hosts.empty() || std::ranges::any_of(hosts, [&](const auto& host) { return tls::IsFor(leaf, host); }) ||
-      (settings.IsOn("peer-skip-client-san-verification") && tls::HasOnlyUriNames(leaf));
-  if (verified.is_valid() && has_host) return absl::OkStatus();
+  const std::string cause =
+      verified.is_valid() ? FindRefusedName(settings, leaf, hosts) : verified.Explain(leaf);
+  if (cause.empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(
       absl::StrCat("members with the same flags would refuse the ", tls::Describe(leaf), " of --", flag, ": ",
-                   verified.is_valid() ? "it has no SAN for " + hosts.front() : verified.Explain(leaf),
-                   ". Replace that certificate, or the CA in --peer-trusted-ca-file"));
+                   cause, ". Replace that certificate, or correct the flags for peer TLS"));
 }
 
 }  // namespace
@@ -61,7 +78,9 @@ absl::Status CheckPeerCertificates(const Settings& settings, const Report& own) 
       has_ca_file ? ReadPemOfFlag(settings, "peer-trusted-ca-file") : tls::SystemRoots();
   const tls::StorePtr store(X509_STORE_new());
   std::string ignored;
-  if (!tls::FillStore(store.get(), Slice(roots), {}, &ignored) && has_ca_file) return absl::OkStatus();
+  const std::string lists = tls::ConvertListsToPem(ReadPemOfFlag(settings, "peer-crl-file"));
+  if (!tls::FillStore(store.get(), Slice(roots), Slice(lists), &ignored) && has_ca_file)
+    return absl::OkStatus();
   const absl::Status served = CheckChainOfFlag(settings, "peer-cert-file", store.get(), hosts);
   if (!served.ok() || (!has_ca_file && !settings.IsOn("peer-client-cert-auth"))) return served;
   const char* const dialing =
