@@ -513,6 +513,37 @@ TEST_F(ChainExpiry, ThePresentedChainAndTheClientsCaCountIfTheCasDiffer) {
   EXPECT_EQ(ReadExpiry("client"), ReadEnd(clients));
 }
 
+TEST_F(ChainExpiry, ACaBesideALongerLivedOneCountsOnceAClientHasUsedIt) {
+  const Certificate root("root", nullptr, MakeCaForm(900)), leaf("leaf", &root, {.ends_s = 100 * kDayS});
+  const Certificate clients("clients", nullptr, MakeCaForm(2));
+  StartWith(leaf, "", root.CertificatePem() + clients.CertificatePem());
+  EXPECT_EQ(ReadExpiry("client"), ReadEnd(leaf));
+
+  EXPECT_EQ(Ask(Certificate("alice", &clients)).principal, "alice");
+  EXPECT_EQ(ReadExpiry("client"), ReadEnd(clients));
+  EXPECT_EQ(host_.CountLines("ca.pem: CA CN=clients: the certificate expires soon"), 1);
+}
+
+TEST_F(ChainExpiry, ARenewalCountsOnlyIfItIsPresentedAndLeavesNoGap) {
+  const Certificate root("root", nullptr, MakeCaForm(50)), issuer("issuer", &root, MakeCaForm(40));
+  const Certificate leaf("leaf", &issuer, {.ends_s = 100 * kDayS});
+  const auto renew = [&](const char* name, const Certificate& old, long days_until_start) {
+    const CertificateFields fields = {.common_name = name,
+                                      .not_before = std::time(nullptr) + days_until_start * kDayS,
+                                      .not_after = std::time(nullptr) + 2000 * kDayS,
+                                      .extensions = {{NID_basic_constraints, "CA:TRUE"}}};
+    const BuiltCertificate renewed = BuildCertificate(fields, old.key(), {root.x509(), root.key()});
+    return testing::ToPem([&](BIO* out) { PEM_write_bio_X509(out, renewed.certificate.get()); });
+  };
+  StartWith(leaf, issuer.CertificatePem(), root.CertificatePem() + renew("issuer", issuer, 39));
+  EXPECT_EQ(ReadExpiry("peer"), ReadEnd(leaf));
+  EXPECT_EQ(ReadExpiry("client"), ReadEnd(issuer));
+
+  Save("ca.pem", root.CertificatePem() + renew("issuer", issuer, 41));
+  ASSERT_TRUE(host_.WaitForLine("tls_material_loaded", 4));
+  EXPECT_EQ(ReadExpiry("peer"), ReadEnd(issuer));
+}
+
 TEST_F(ChainExpiry, AShortLivedCaThatOutlastsTheLeafAndAnUnusedCaAreNotReported) {
   const Certificate root("root", nullptr, {.starts_s = -kDayS, .ends_s = 7200}), leaf("leaf", &root);
   const Certificate unused("unused", nullptr, MakeCaForm(-1));

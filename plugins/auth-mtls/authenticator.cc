@@ -76,7 +76,7 @@ void ReportWarnings(const OptionCheck& check, const Options& options, const Mate
   for (const auto& [files, material] :
        {std::pair(&options.client, maybe_client), std::pair(&options.peer, maybe_peer)}) {
     if (material == nullptr) continue;
-    for (const std::string& warning : WarningsOf(*files, *material, time(nullptr))) warn(warning);
+    for (const std::string& warning : WarningsOf(*files, *material, material->expiries, time(nullptr))) warn(warning);
   }
   const std::vector<std::string> roles = check.Strings("tls_roles");
   if (maybe_client != nullptr && std::ranges::count(roles, "client-server") == 0) {
@@ -211,8 +211,8 @@ int32_t Authenticator::StartPort(Port* port, const char* name, const Files& file
 }
 
 void Authenticator::Publish(Port* port, std::shared_ptr<Material> material) {
-  port->expiry.Set(ToGaugeValue(material->expiries.FindEarliestTime()));
-  port->renewal_due.Set(ToGaugeValue(material->expiries.FindEarliestRenewalTime()));
+  port->expiries = material->expiries;
+  port->used_cas.clear();
   port->lists_due.Set(static_cast<uint64_t>(material->lists_due_s));
   const std::set<uint64_t> revocations = HashRevocations(*material);
   uint32_t hash = 0;  // Every metrics format prints 32 bits exactly.
@@ -234,7 +234,9 @@ void Authenticator::Publish(Port* port, std::shared_ptr<Material> material) {
 // Also of what has become true since the files were read: a certificate runs out while the node is running.
 void Authenticator::Warn(Port* port, const Material& material) {
   const int64_t now_s = NowS(clock_);
-  const Expiry* const due = material.expiries.FindDue(now_s);
+  port->expiry.Set(ToGaugeValue(port->expiries.FindEarliestTime()));
+  port->renewal_due.Set(ToGaugeValue(port->expiries.FindEarliestRenewalTime()));
+  const Expiry* const due = port->expiries.FindDue(now_s);
   if (std::string name = due == nullptr ? "" : due->DescribeCertificate(); name != port->due_name) {
     port->due_expiry.Set(0);
     port->due_name = std::move(name);
@@ -246,7 +248,7 @@ void Authenticator::Warn(Port* port, const Material& material) {
     }
   }
   if (due != nullptr) port->due_expiry.Set(ToGaugeValue(due->time_s));
-  std::vector<std::string> warnings = WarningsOf(*port->files, material, now_s);
+  std::vector<std::string> warnings = WarningsOf(*port->files, material, port->expiries, now_s);
   for (const std::string& warning : warnings) {
     if (std::find(port->warnings.begin(), port->warnings.end(), warning) != port->warnings.end()) continue;
     log_.Warn("tls_material_warning", {{"port", port->name}, {"warning", warning}});
@@ -393,6 +395,11 @@ const Verdict& Authenticator::VerdictOf(Port* port, const kw_evidence& evidence,
   }
   verdict = Judge(material == nullptr ? nullptr : material->store.get(), View(evidence.primary),
                   View(evidence.secondary), is_peer ? options_.peer_policy : options_.client_policy);
+  // A CA file may hold CAs that are no longer in use, so one counts only after it has admitted a certificate.
+  if (verdict.ca != nullptr && port->used_cas.insert(verdict.ca.get()).second) {
+    port->expiries.AddCa(verdict.ca.get(), port->files->roots, material->leaf.get());
+    Warn(port, *material);
+  }
   return verdict;
 }
 

@@ -14,6 +14,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <string>
 #include <thread>
 
@@ -56,6 +57,8 @@ class Authenticator {
     std::map<std::string, Verdict> verdicts;  // Of the thread: of the current material, by digest.
     uint64_t verdict_generation = 0;
     Gauge expiry, renewal_due, lists_due, is_rejected, revoked_count, revoked_hash;
+    Expiries expiries;               // Of the thread: those of the current material, and of `used_cas`.
+    std::set<const X509*> used_cas;  // Of the thread. They belong to the current material's store.
     std::string due_name;  // Of the thread: the certificate whose renewal is due, or empty.
     Gauge due_expiry;      // Its label is `due_name`.
     Counter reloads, reload_failures;

@@ -20,22 +20,24 @@ Expiry ReadExpiry(X509* certificate, const File& file, bool is_ca) {
           .is_ca = is_ca};
 }
 
-// Returns the leaf and those of its issuers that the file contains. Of several issuers, the last to expire counts.
+// Returns the leaf and those of its issuers that the file contains. Of several issuers, the last to expire counts. A root does
+// not count, because the other end uses its own copy.
 std::vector<tls::X509Ptr> FollowIssuers(std::span<const tls::X509Ptr> presented) {
   std::vector<X509*> unused;
-  for (const tls::X509Ptr& one : presented.subspan(1)) unused.push_back(one.get());
+  for (const tls::X509Ptr& one : presented.subspan(1)) {
+    if (!tls::HasSigned(one.get(), one.get())) unused.push_back(one.get());
+  }
   std::ranges::stable_sort(unused, std::greater(),
                            [](X509* one) { return tls::SecondsOf(X509_get0_notAfter(one)); });
   std::vector<tls::X509Ptr> chain;
   chain.push_back(tls::ShareCertificate(presented.front().get()));
-  while (!tls::HasSigned(chain.back().get(), chain.back().get())) {
+  while (true) {
     const auto issuer =
         std::ranges::find_if(unused, [&](X509* one) { return tls::HasSigned(one, chain.back().get()); });
-    if (issuer == unused.end()) break;
+    if (issuer == unused.end()) return chain;
     chain.push_back(tls::ShareCertificate(*issuer));
     unused.erase(issuer);
   }
-  return chain;
 }
 
 std::string DescribeSubject(const Expiry& expiry) {
@@ -53,16 +55,17 @@ int64_t FindRenewalTime(int64_t not_before_s, int64_t not_after_s) {
   return not_after_s - std::clamp<int64_t>((not_after_s - not_before_s) / 6, 0, kNoticeSecondsMax);
 }
 
-void Expiries::AddChain(std::span<const tls::X509Ptr> presented, const File& chain_file,
-                        std::span<const tls::X509Ptr> verified, const File& ca_file) {
-  const std::vector<tls::X509Ptr> unverified =
-      verified.empty() ? FollowIssuers(presented) : std::vector<tls::X509Ptr>();
-  const std::span<const tls::X509Ptr> chain = verified.empty() ? unverified : verified;
+void Expiries::AddChain(std::span<const tls::X509Ptr> verified, const File& chain_file, const File& ca_file) {
   // The CAs come first, so that one is named if it expires together with the leaf. Renewing the leaf would not help then.
-  for (size_t depth = chain.size() - 1; depth > 0; --depth) {
-    AddCa(chain[depth].get(), depth + 1 == verified.size() ? ca_file : chain_file, chain.front().get());
+  X509* const leaf = verified.front().get();
+  for (size_t depth = verified.size() - 1; depth > 0; --depth) {
+    AddCa(verified[depth].get(), depth + 1 == verified.size() ? ca_file : chain_file, leaf);
   }
-  all_.push_back(ReadExpiry(chain.front().get(), chain_file, /*is_ca=*/false));
+  all_.push_back(ReadExpiry(leaf, chain_file, /*is_ca=*/false));
+}
+
+void Expiries::AddPresentedChain(std::span<const tls::X509Ptr> presented, const File& chain_file) {
+  AddChain(FollowIssuers(presented), chain_file, chain_file);
 }
 
 void Expiries::AddCa(X509* ca, const File& file, X509* leaf) {

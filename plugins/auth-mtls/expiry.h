@@ -31,10 +31,10 @@ int64_t FindRenewalTime(int64_t not_before_s, int64_t not_after_s);
 // The expiries of the certificates on which one port depends.
 class Expiries {
  public:
-  // `presented` has the certificates of `chain_file`, the leaf first. `verified` is the chain up to a CA of `ca_file`. It is
-  // empty if the other ends trust another CA, and then only `presented` is known.
-  void AddChain(std::span<const tls::X509Ptr> presented, const File& chain_file,
-                std::span<const tls::X509Ptr> verified, const File& ca_file);
+  // `verified` leads from the leaf in `chain_file` to a CA of `ca_file`.
+  void AddChain(std::span<const tls::X509Ptr> verified, const File& chain_file, const File& ca_file);
+  // Adds the leaf, which is the first certificate of `chain_file`, and the intermediates there that lead to it.
+  void AddPresentedChain(std::span<const tls::X509Ptr> presented, const File& chain_file);
   void AddCa(X509* ca, const File& file, X509* leaf);
 
   // These two need a chain to have been added.

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <ctime>
 #include <utility>
 
 #include "keyway/text_file.hpp"
@@ -56,25 +57,10 @@ Fault StrayList(const Files& files, const std::string& issuer) {
                            ". Use a CRL of the CA that signs the certificates, or remove the option"};
 }
 
-// Converts one or more CRLs in DER to PEM. Returns an empty string if `der` holds anything else.
-std::string ConvertListsToPem(const std::string& der) {
-  const tls::BioPtr out(BIO_new(BIO_s_mem()));
-  const auto* const begin = reinterpret_cast<const unsigned char*>(der.data());
-  const unsigned char* at = begin;
-  while (der.find_first_not_of(" \r\n", static_cast<size_t>(at - begin)) != std::string::npos) {
-    const tls::CrlPtr list(d2i_X509_CRL(nullptr, &at, begin + der.size() - at));
-    if (list == nullptr || PEM_write_bio_X509_CRL(out.get(), list.get()) != 1) return "";
-  }
-  char* text = nullptr;
-  const long size = BIO_get_mem_data(out.get(), &text);
-  return size > 0 ? std::string(text, static_cast<size_t>(size)) : "";
-}
-
 // A certificate whose authority has no list here counts as not revoked, so lists of other authorities only
 // would let everybody in, unnoticed.
 bool ReadLists(const Files& files, const PemSet& pem, Material* out, Fault* fault) {
-  out->lists_pem =
-      pem.lists.find("-----BEGIN ") == std::string::npos ? ConvertListsToPem(pem.lists) : pem.lists;
+  out->lists_pem = tls::ConvertListsToPem(pem.lists);
   const tls::BioPtr bio = tls::Memory(Slice(out->lists_pem));
   size_t list_count = 0;
   while (X509_CRL* const next = PEM_read_bio_X509_CRL(bio.get(), nullptr, nullptr, nullptr)) {
@@ -177,6 +163,21 @@ std::string FirstCertificateOf(const std::string& pem) {
   return end == std::string::npos ? "" : pem.substr(begin, end + kEnd.size() - begin) + "\n";
 }
 
+// Returns the chain that lasts longest without a gap, or `fallback` if none is valid now. A renewed CA does not count if it
+// begins only after the old one has expired.
+std::vector<tls::X509Ptr> FindLastingChain(X509_STORE* store, std::span<const tls::X509Ptr> presented,
+                                           std::vector<tls::X509Ptr> fallback) {
+  int64_t time_s = std::time(nullptr);
+  while (true) {
+    tls::Verification next =
+        tls::VerifyChain(store, presented.front().get(), presented, {.time_s = time_s}, tls::ChainChoice::kLastToExpire);
+    if (!next.is_valid()) return fallback;
+    fallback = std::move(next.chain);
+    time_s = INT64_MAX;
+    for (const tls::X509Ptr& one : fallback) time_s = std::min(time_s, tls::SecondsOf(X509_get0_notAfter(one.get())) + 1);
+  }
+}
+
 // Judges one of the node's own chains against the port's CAs, and records when it expires.
 void AddOwnChain(const Files& files, const File& file, const std::string& pem, Material* out) {
   const std::vector<tls::X509Ptr> presented = tls::ReadCertificates(Slice(pem));
@@ -187,10 +188,14 @@ void AddOwnChain(const Files& files, const File& file, const std::string& pem, M
                                 tls::ChainChoice::kLastToExpire);
     if (files.is_of_members && out->own_refusal.empty()) out->own_refusal = WhyOthersRefuse(verified, leaf);
   }
-  out->expiries.AddChain(presented, file, verified.chain, files.roots);
+  if (verified.is_valid()) {
+    out->expiries.AddChain(FindLastingChain(out->store.get(), presented, std::move(verified.chain)), file, files.roots);
+  }
+  // A client may trust only the root, or another CA than this port does. It then depends on the presented intermediates.
+  if (!verified.is_valid() || !files.is_of_members) out->expiries.AddPresentedChain(presented, file);
 }
 
-// The clients' CA need not be the one of this node's certificate. No client can connect after the last one has expired.
+// No client can connect after the last CA has expired. The others count once a client has used them.
 void AddClientCaExpiry(const Files& files, Material* out) {
   const auto last = std::ranges::max_element(
       out->roots, {}, [](const auto& root) { return tls::SecondsOf(X509_get0_notAfter(root.second.get())); });
@@ -251,9 +256,10 @@ std::string SharedRootOf(const Material& one, const Material& other) {
   return "";
 }
 
-std::vector<std::string> WarningsOf(const Files& files, const Material& material, int64_t now_s) {
+std::vector<std::string> WarningsOf(const Files& files, const Material& material, const Expiries& expiries,
+                                    int64_t now_s) {
   std::vector<std::string> warnings;
-  if (const Expiry* const due = material.expiries.FindDue(now_s)) warnings.push_back(WarnOfExpiry(*due, now_s));
+  if (const Expiry* const due = expiries.FindDue(now_s)) warnings.push_back(WarnOfExpiry(*due, now_s));
   if (!material.own_refusal.empty()) warnings.push_back(Fault{files.roots, material.own_refusal}.Text());
   if (material.lists_due_s != 0 && material.lists_due_s <= now_s) {
     warnings.push_back(

@@ -45,7 +45,8 @@ std::shared_ptr<Material> MakeMaterial(const Files& files, PemSet pem, Fault* fa
 
 // Returns the faults that do not prevent the use of the material: a certificate that expires soon or has expired, a stale CRL, or
 // a key that every user can read.
-std::vector<std::string> WarningsOf(const Files& files, const Material& material, int64_t now_s);
+std::vector<std::string> WarningsOf(const Files& files, const Material& material, const Expiries& expiries,
+                                    int64_t now_s);
 
 // An authority that both trust, described; empty if there is none.
 std::string SharedRootOf(const Material& one, const Material& other);

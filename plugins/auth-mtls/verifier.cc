@@ -111,7 +111,8 @@ Verdict Judge(X509_STORE* store, std::string_view leaf_der, std::string_view cha
   const std::string description = tls::Describe(leaf.get());
   if (store == nullptr)
     return Refuse(tls::Refusal::kUnknownAuthority, description + ": no CA certificates are configured");
-  const tls::Verification verified = tls::VerifyChain(store, leaf.get(), chain, {.usages = ChooseUsages(policy)});
+  tls::Verification verified =
+      tls::VerifyChain(store, leaf.get(), chain, {.usages = ChooseUsages(policy)}, tls::ChainChoice::kLastToExpire);
   if (!verified.is_valid()) {
     return Refuse(tls::RefusalOfVerify(verified.error), description + ": " + verified.Explain(leaf.get()));
   }
@@ -128,6 +129,7 @@ Verdict Judge(X509_STORE* store, std::string_view leaf_der, std::string_view cha
   }
   ERR_clear_error();
   verdict.is_accepted = true;
+  if (verified.chain.size() > 1) verdict.ca = std::move(verified.chain.back());
   return verdict;
 }
 

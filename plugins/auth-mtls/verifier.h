@@ -15,6 +15,7 @@ namespace keyway::auth_mtls {
 struct Verdict {
   bool is_accepted = false;
   std::string principal;  // If accepted.
+  tls::X509Ptr ca;        // If accepted: the trust anchor that lasts longest, unless that is the leaf itself.
   tls::Refusal refusal = tls::Refusal::kOther;
   std::string text;  // If refused: "revoked: certificate CN=alice, serial 1A".
 };

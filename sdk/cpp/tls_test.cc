@@ -79,6 +79,16 @@ TEST(VerifyChain, ACrlRevokesOnlyWhatItsOwnCaIssued) {
             X509_V_ERR_CERT_REVOKED);
 }
 
+TEST(VerifyChain, ARevokedCaIsNotBypassedByATrustedCaBelowIt) {
+  const Certificate root("root"), revoked("revoked", &root, {.is_authority = true});
+  const Certificate issuer("issuer", &revoked, {.is_authority = true}), leaf("leaf", &issuer);
+  const std::string presented = issuer.CertificatePem() + revoked.CertificatePem();
+  const std::string roots = root.CertificatePem() + issuer.CertificatePem();
+  EXPECT_TRUE(VerifyAgainst(roots, root.ListPem({}), leaf.x509(), presented).is_valid());
+  EXPECT_EQ(VerifyAgainst(roots, root.ListPem({&revoked}), leaf.x509(), presented).error,
+            X509_V_ERR_CERT_REVOKED);
+}
+
 TEST(ChooseFastGroups, NeverWidensOrWeakensWhatIsAllowed) {
   using Groups = std::vector<int>;
   constexpr int kX25519 = 0x1d, kP256 = 0x17, kP384 = 0x18, kHybrid = 0x11ec, kP256Hybrid = 0x11eb;

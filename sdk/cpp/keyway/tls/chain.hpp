@@ -202,7 +202,7 @@ inline bool AreEquivalent(X509* one, X509* other) {
 // so an unknown peer cannot choose keys that are expensive to verify.
 class ChainSearch {
  public:
-  // Receives each valid chain, and returns whether the search ends.
+  // Receives each valid chain, and returns whether it needs no other.
   using OnChain = std::function<bool(std::vector<X509Ptr>)>;
 
   ChainSearch(X509_STORE* store, const ChainRules& rules, OnChain on_chain)
@@ -211,7 +211,7 @@ class ChainSearch {
       lookup_.reset();
   }
 
-  // Returns the cause to report if `on_chain` has received nothing. Call it once.
+  // Returns a revocation, or else the cause to report if `on_chain` has received nothing. Call it once.
   Verification Run(X509* leaf, std::span<const X509Ptr> intermediates) {
     if (lookup_ == nullptr) return Reject(X509_V_ERR_OUT_OF_MEM, leaf);
     presented_.emplace_back(leaf);
@@ -291,6 +291,10 @@ class ChainSearch {
   // Judges a path whose signatures are correct. Returns whether the search ends.
   bool CheckPath() {
     Verification result = CheckRevocations(path_, lookup_.get());
+    if (!result.is_valid()) {
+      failure_ = std::move(result);
+      return true;
+    }
     for (size_t depth = 0; depth < path_.size() && result.is_valid(); ++depth) {
       result = CheckLink(*path_[depth], depth, depth + 1 == path_.size(), rules_);
     }
@@ -302,17 +306,18 @@ class ChainSearch {
       return false;
     }
     for (const ParsedCertificate* const link : path_) result.chain.push_back(ShareCertificate(link->x509));
-    return on_chain_(std::move(result.chain));
+    // Another path may lead through a presented CA that is revoked.
+    return on_chain_(std::move(result.chain)) && presented_.size() == 1;
   }
 
-  std::unique_ptr<X509_STORE_CTX, Deleter<X509_STORE_CTX_free>>
-      lookup_;  // It only finds certificates and CRLs.
+  // It only finds certificates and CRLs.
+  std::unique_ptr<X509_STORE_CTX, Deleter<X509_STORE_CTX_free>> lookup_;
   const ChainRules rules_;
   const OnChain on_chain_;
   std::vector<ParsedCertificate> presented_;    // The leaf is first.
   std::vector<const ParsedCertificate*> path_;  // The trust anchor is last.
   int signature_count_ = 0;
-  std::optional<Verification> failure_;  // Of the first path that was signed correctly.
+  std::optional<Verification> failure_;  // A revocation, or that of the first path with correct signatures.
 };
 
 }  // namespace detail
@@ -321,7 +326,8 @@ class ChainSearch {
 enum class ChainChoice : uint8_t { kFirst, kLastToExpire };
 
 // Verifies `leaf` against the certificates of `store`, each of which is a trust anchor, and against its CRLs.
-// `intermediates` may be in any order, and may contain unrelated certificates. The host is not checked; see IsFor().
+// A revocation in any chain counts. `intermediates` may be in any order, and may contain unrelated certificates.
+// The host is not checked; see IsFor().
 inline Verification VerifyChain(X509_STORE* store, X509* leaf, std::span<const X509Ptr> intermediates,
                                 const ChainRules& rules, ChainChoice choice = ChainChoice::kFirst) {
   // If the same certificate expires first in two chains, the next one decides.
@@ -339,7 +345,7 @@ inline Verification VerifyChain(X509_STORE* store, X509* leaf, std::span<const X
                            return choice == ChainChoice::kFirst;
                          }).Run(leaf, intermediates);
   ERR_pop_to_mark();
-  if (best.empty()) return failure;
+  if (best.empty() || failure.error == X509_V_ERR_CERT_REVOKED) return failure;
   return {X509_V_OK, "", nullptr, std::move(best)};
 }
 

@@ -125,6 +125,21 @@ inline std::vector<X509Ptr> ReadCertificates(kw_slice pem) {
   return certificates;
 }
 
+// Returns PEM as it is, and converts one or more CRLs in DER. Returns an empty string for anything else.
+inline std::string ConvertListsToPem(const std::string& bytes) {
+  if (bytes.find("-----BEGIN ") != std::string::npos) return bytes;
+  const BioPtr out(BIO_new(BIO_s_mem()));
+  const auto* const begin = reinterpret_cast<const unsigned char*>(bytes.data());
+  const unsigned char* at = begin;
+  while (bytes.find_first_not_of(" \r\n", static_cast<size_t>(at - begin)) != std::string::npos) {
+    const CrlPtr list(d2i_X509_CRL(nullptr, &at, begin + bytes.size() - at));
+    if (list == nullptr || PEM_write_bio_X509_CRL(out.get(), list.get()) != 1) return "";
+  }
+  char* text = nullptr;
+  const long size = BIO_get_mem_data(out.get(), &text);
+  return size > 0 ? std::string(text, static_cast<size_t>(size)) : "";
+}
+
 // ---- names ----------------------------------------------------------------------------------------
 
 // Returns the address in 16 bytes, with IPv4 mapped into IPv6. Returns an empty string if `host` is a name.
