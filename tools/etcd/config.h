@@ -15,7 +15,7 @@
 
 namespace keyway::etcd_flags {
 
-// A certificate that is issued before each start.
+// A certificate that is generated before the node starts.
 struct SelfSigned {
   std::string folder;
   std::vector<std::string> hosts;

@@ -323,6 +323,15 @@ TEST_F(SelfSignedFiles, TheTrustOfTheFirstStartHoldsAtAnyTimeAndAddress) {
   }
 }
 
+TEST_F(SelfSignedFiles, TheCertificateOfTheClientPortStaysWhileItFits) {
+  ASSERT_EQ(MakeCertificate({path_, {"a.example", "10.0.0.1"}}), "");
+  const std::string first = ReadPem(path_ / "cert.pem");
+  ASSERT_EQ(MakeCertificate({path_, {"10.0.0.1"}}), "");
+  EXPECT_EQ(ReadPem(path_ / "cert.pem"), first);
+  ASSERT_EQ(MakeCertificate({path_, {"10.0.0.2"}}), "");
+  EXPECT_TRUE(AcceptsGenerated(first, path_, "10.0.0.2", 0));
+}
+
 TEST_F(SelfSignedFiles, AGivenValidityLimitsTheCertificateOfTheClientPort) {
   ASSERT_EQ(MakeCertificate({path_, {"a.example"}, 2}), "");
   const std::string trusted = ReadPem(path_ / "cert.pem");

@@ -5,6 +5,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <ctime>
@@ -124,6 +125,17 @@ bool HasSelfSignedCertificate(const std::string& folder) {
   return own.is_whole() && tls::SecondsOf(X509_get0_notAfter(own.certificate.get())) > std::time(nullptr);
 }
 
+// Returns whether the folder's certificate can stay. Some clients import only the first certificate of a file, so it should.
+bool HasCurrentLeaf(const SelfSigned& wanted, const KeyPair& authority) {
+  constexpr int64_t kRenewalS = 30 * 24 * 3600;
+  const KeyPair own = ReadKeyPair(wanted.folder + "/cert.pem", wanted.folder + "/key.pem");
+  X509* const leaf = own.certificate.get();
+  if (!own.is_whole() || !tls::HasSigned(authority.certificate.get(), leaf)) return false;
+  const int64_t end_s = tls::SecondsOf(X509_get0_notAfter(leaf));
+  return (wanted.years == 0) == (end_s == kNever) && end_s > std::time(nullptr) + kRenewalS &&
+         std::ranges::all_of(wanted.hosts, [&](const std::string& host) { return tls::IsFor(leaf, host); });
+}
+
 }  // namespace
 
 std::string MakeCertificate(const SelfSigned& wanted) {
@@ -131,6 +143,7 @@ std::string MakeCertificate(const SelfSigned& wanted) {
   const bool is_member = wanted.is_for_members;
   KeyPair authority =
       is_member ? DeriveAuthority(wanted.cluster_token) : ReadKeyPair(ca_key_path, ca_key_path);
+  if (!is_member && authority.is_whole() && HasCurrentLeaf(wanted, authority)) return "";
   std::vector<std::pair<std::string, std::string>> files;
   if (!is_member && !authority.is_whole()) {
     if (HasSelfSignedCertificate(wanted.folder)) return "";

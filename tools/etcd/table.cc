@@ -143,7 +143,7 @@ constexpr Flag kFlags[] = {
     {"peer-auto-tls", kBool, "false", kRule,
      "Generates a certificate in DATA_DIR/fixtures/peer, with a CA derived from the cluster token."},
     {"self-signed-cert-validity", kNumber, "1", kRule,
-     "If given, the certificate of --auto-tls expires this many years after each start."},
+     "If given, the certificate of --auto-tls expires after this many years. A start renews it."},
     {"peer-crl-file", kText, "", kRule, "Sets peer_crl_file of auth-mtls. The CRL may be DER or PEM."},
     {"peer-skip-client-san-verification", kBool, "false", kRule,
      "Does not check the names in the certificate of a connecting peer."},
