@@ -10,6 +10,7 @@ import pytest
 
 from harness import paths, peers, pki
 from harness.cluster import wait_until
+from harness.ctl import run_keywayctl
 from harness.handmade import configure, issue
 
 pytestmark = pytest.mark.slow
@@ -112,3 +113,28 @@ def test_a_client_certificate_on_p384_works_with_tls_1_2(serve, ca, tmp_path):
     command += ["-CA", ca.cert, "-CAkey", ca.directory / "ca-key.pem", "-subj", "/CN=client"]
     subprocess.run([*command, "-keyout", key, "-out", certificate], check=True, capture_output=True)
     assert connect(node.endpoint, "-cert", certificate, "-key", key) is not None
+
+
+def test_a_weak_certificate_that_the_chain_does_not_need_is_left_out(serve, ca, tmp_path):
+    own, chain = issue(ca, "/CN=own", "subjectAltName=IP:127.0.0.1"), tmp_path / "chain.pem"
+    command = ["openssl", "req", "-x509", "-nodes", "-subj", "/CN=old", "-keyout", tmp_path / "unused.key"]
+    command += ["-CA", ca.cert, "-CAkey", ca.directory / "ca-key.pem"]
+    weaknesses = (["-sha1", "-newkey", "rsa:2048"], ["-newkey", "rsa:1024"])
+    extras = [subprocess.check_output([*command, *weakness], text=True) for weakness in weaknesses]
+    chain.write_text(own.cert.read_text() + "".join(extras))
+    files = {"cert_file": chain, "key_file": own.key, "ca_file": ca.cert, "client_certificate": "required"}
+    node = serve("CipherString = DEFAULT:@SECLEVEL=2", **files)
+
+    run_keywayctl(f"--endpoints={node.endpoint}", f"--cacert={ca.cert}", f"--cert={chain}", f"--key={own.key}", "get", "k")
+
+
+def test_a_command_finds_the_system_roots_and_matches_a_final_dot_as_go_does(serve, ca, tmp_path):
+    own = issue(ca, "/CN=own", "subjectAltName=DNS:localhost.")
+    port = serve(cert_file=own.cert, key_file=own.key).client_port
+    (tmp_path / "roots").mkdir()
+    (tmp_path / "roots/without-a-hash-link.pem").write_text(ca.cert.read_text())
+    environment = {"SSL_CERT_DIR": str(tmp_path / "roots")}
+
+    run_keywayctl(f"--endpoints=https://localhost.:{port}", "get", "k", env=environment)
+    refused = run_keywayctl(f"--endpoints=https://localhost:{port}", "get", "k", env=environment, code=None)
+    assert "name_mismatch" in refused.stderr

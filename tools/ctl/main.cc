@@ -92,14 +92,15 @@ void ResolveZeroTimeouts(Context* context) {
   replace(&context->keepalive_timeout, std::chrono::seconds(20));  // The default of gRPC.
 }
 
-// Scripts start etcd in the background and call etcdctl at once.
+// Scripts start etcd in the background and call etcdctl at once. A name lookup may take as long as that wait.
 void WaitForStartingServers(Command* root, Context* context) {
   const auto if_given = [root](const char* flag, std::chrono::nanoseconds timeout) {
     return root->IsSet(flag) ? std::optional(timeout) : std::nullopt;
   };
-  context->waits_for_start_until =
-      std::chrono::steady_clock::now() + ChooseStartWait(if_given("dial-timeout", context->dial_timeout),
-                                                         if_given("command-timeout", context->command_timeout));
+  const std::chrono::nanoseconds wait = ChooseStartWait(if_given("dial-timeout", context->dial_timeout),
+                                                        if_given("command-timeout", context->command_timeout));
+  context->waits_for_start_until = std::chrono::steady_clock::now() + wait;
+  context->flags.lookup_timeout = std::max(context->flags.lookup_timeout, wait);
 }
 
 // Flags that were not given come from KEYWAYCTL_NAME, or ETCDCTL_NAME; as for etcdctl, an empty variable is none.

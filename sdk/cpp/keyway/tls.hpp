@@ -182,12 +182,19 @@ inline void VerifyPeers(SSL_CTX* context, bool is_required) {
   SSL_CTX_set_cert_verify_callback(context, &detail::VerifyPeer, nullptr);
 }
 
+// A certificate that the system's policy forbids, such as an old cross-certificate, is left out. It is an error only if a weak
+// key has signed the certificate before it, because Go would need that one.
 inline bool SetChain(SSL_CTX* context, kw_slice pem) {
-  bool is_leaf = true;
+  X509* previous = nullptr;
   const int count = ForEachCertificate(pem, [&](X509Ptr certificate) {
-    if (std::exchange(is_leaf, false)) return SSL_CTX_use_certificate(context, certificate.get()) == 1;
-    return SSL_CTX_add0_chain_cert(context, certificate.get()) == 1 &&
-           (static_cast<void>(certificate.release()), true);
+    X509* const next = certificate.get();
+    if ((previous == nullptr ? SSL_CTX_use_certificate(context, next) : SSL_CTX_add1_chain_cert(context, next)) == 1) {
+      previous = next;  // The context holds a reference.
+      return true;
+    }
+    const int reason = ERR_GET_REASON(ERR_peek_last_error());
+    return previous != nullptr &&
+           (reason == SSL_R_CA_MD_TOO_WEAK || (reason == SSL_R_CA_KEY_TOO_SMALL && !HasSigned(next, previous)));
   });
   return count > 0;
 }

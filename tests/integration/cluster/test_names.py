@@ -3,6 +3,7 @@
 
 import os
 import re
+import time
 import socket
 import struct
 import urllib.request
@@ -159,6 +160,14 @@ def test_a_command_finds_its_endpoint_past_a_failing_domain_and_a_silent_address
             assert done.stdout == "OK\n"
 
 
+def test_a_command_outwaits_a_silent_first_name_server(make_cluster, files):
+    node = make_cluster(1, tls="0").one
+    files.resolv_conf.write_text(f"nameserver {SECOND}\nnameserver {FIRST}\n")
+    silent = NameServer(SECOND, lambda *_: None)
+    with silent, NameServer(FIRST, lambda _, kind: encode_addresses(kind, "127.0.0.1")):
+        run_keywayctl(f"--endpoints=a.test:{node.client_port}", "put", "key", "value", wrapper=files.wrapper)
+
+
 def test_a_slow_lookup_does_not_use_up_the_dial_timeout(make_cluster, files):
     node = make_cluster(1, tls="0").one
     with NameServer(FIRST, lambda _, kind: encode_addresses(kind, "127.0.0.1")) as server:
@@ -194,10 +203,15 @@ def test_a_command_uses_https_proxy_unless_it_is_exempted_or_fails(make_cluster,
         environment = {"PATH": os.environ["PATH"], "HTTPS_PROXY": proxy.url, **variables}
         return run_keywayctl(flag, "put", "key", "value", wrapper=files.wrapper, env=environment, code=code)
 
-    with TunnelProxy({"far.test": "127.0.0.1"}.get) as proxy:
+    def route(host):
+        time.sleep(2.5 if host == "slow.test" else 0)
+        return {"far.test": "127.0.0.1", "slow.test": "127.0.0.1"}.get(host)
+
+    with TunnelProxy(route) as proxy:
         put("near.test", NO_PROXY=".test")
         assert proxy.requests == []
         put("far.test")
+        put("slow.test")
         put("near.test")
         assert (
             f"through the proxy {proxy.url} of HTTPS_PROXY: status 502" in put("other.test", code=None).stderr

@@ -35,6 +35,8 @@ struct Flags {
   bool skips_tls_verify = false;
   bool is_insecure = true;  // Without TLS, unless a scheme or a certificate says otherwise.
   int64_t request_bytes_max = 0, response_bytes_max = 0;  // 0: no limit of this side.
+  // The time for a name lookup, and for a proxy's response. etcdctl allows them its --command-timeout.
+  std::chrono::nanoseconds lookup_timeout = std::chrono::seconds(5);
 
   bool is_json() const { return write_out == "json"; }
   // Lists that only this tool has are tables for people, unless lines are asked for.

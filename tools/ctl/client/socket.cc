@@ -19,6 +19,7 @@
 #include "client/tcp_dial.h"
 #include "keyway/text_file.hpp"
 #include "tls_socket/system_roots.h"
+#include "keyway/dns/config.hpp"
 #include "transport/http_proxy.h"
 
 namespace keyway::ctl {
@@ -76,17 +77,11 @@ bool UsePrivateKey(SSL_CTX* context, kw_slice pem) {
   return key != nullptr && SSL_CTX_use_PrivateKey(context, key.get()) == 1;
 }
 
-// A bundled OpenSSL looks for CAs where the build machine has them, which may not be where this system has them.
-void TrustSystemRoots(SSL_CTX* context) {
-  SSL_CTX_set_default_verify_paths(context);
-  if (::access(X509_get_default_cert_file(), R_OK) != 0) TrustCertificates(context, Slice(tls::SystemRoots()));
-}
-
 // What the flags name, in a context. Returns an error text.
 std::string UseFiles(SSL_CTX* context, const Flags& flags) {
   if (!flags.skips_tls_verify) tls::VerifyPeers(context, /*is_required=*/true);
   if (flags.ca_file.empty()) {
-    if (!flags.skips_tls_verify) TrustSystemRoots(context);
+    if (!flags.skips_tls_verify) TrustCertificates(context, Slice(tls::SystemRoots()));
   } else if (const std::string why = UsePemFile(context, flags.ca_file, &TrustCertificates); !why.empty()) {
     return "no usable certificate in \"" + flags.ca_file + "\": " + why;
   }
@@ -130,10 +125,9 @@ std::unique_ptr<Socket> Socket::Open(const std::string& endpoint, const Flags& f
     return nullptr;
   }
   const bool is_unix = !address->path.empty();
-  std::string server_name = address->host.empty() ? "localhost" : address->host;
-  if (server_name.ends_with('.')) server_name.pop_back();  // Certificates name hosts without the root's dot.
+  const std::string server_name = address->host.empty() ? "localhost" : address->host;
   std::unique_ptr<Socket> socket(new Socket);
-  socket->host_ = is_unix ? "localhost" : server_name;
+  socket->host_ = is_unix ? "localhost" : dns::TrimFinalDot(server_name);
   socket->flags_ = &flags;
   const bool is_connected =
       is_unix ? socket->ConnectUnix(address->path) : socket->Connect(address->host, address->port, deadline);
@@ -200,9 +194,12 @@ bool Socket::Connect(const std::string& host, const std::string& port, Deadline 
   if (!proxy.has_value()) return ConnectDirectly(target, deadline);
   const auto now = std::chrono::steady_clock::now();
   const Deadline proxy_deadline = now + (deadline - now) * 3 / 4;
-  if (ConnectDirectly(proxy->url, proxy_deadline) &&
-      OpenTunnel(http_proxy::FormatTunnelRequest(*proxy, target), proxy_deadline + lookup_time_)) {
-    return true;
+  if (ConnectDirectly(proxy->url, proxy_deadline)) {
+    // The proxy looks the name up, so its response has the time of a lookup.
+    const auto start = std::chrono::steady_clock::now();
+    const bool is_open = OpenTunnel(http_proxy::FormatTunnelRequest(*proxy, target), start + flags_->lookup_timeout);
+    lookup_time_ += std::chrono::steady_clock::now() - start;
+    if (is_open) return true;
   }
   // The variable is often set for the internet only, on a machine that reaches the cluster by itself.
   const std::string proxy_failure = "; through the proxy " + proxy->url.text + " of HTTPS_PROXY: " + why_;
@@ -213,7 +210,8 @@ bool Socket::Connect(const std::string& host, const std::string& port, Deadline 
 
 bool Socket::ConnectDirectly(const Url& target, Deadline deadline) {
   if (fd_ >= 0) ::close(fd_);
-  const absl::StatusOr<int> fd = DialTcp(target.host, target.port, deadline + lookup_time_, &lookup_time_);
+  const absl::StatusOr<int> fd =
+      DialTcp(target.host, target.port, deadline + lookup_time_, flags_->lookup_timeout, &lookup_time_);
   fd_ = fd.value_or(-1);
   why_ = std::string(fd.status().message());
   return fd.ok();

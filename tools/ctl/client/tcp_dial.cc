@@ -21,16 +21,17 @@ namespace {
 
 constexpr std::chrono::milliseconds kNextAddressDelay{300};  // Go waits as long for the other address family.
 constexpr int kTcpKeepAliveSeconds = 15;                     // This is Go's default too.
-// etcdctl allows a lookup the default --command-timeout, however short --dial-timeout is.
-constexpr std::chrono::seconds kLookupTimeMin{5};
+// A silent name server takes five seconds by default, as does the lookup's own limit. The next server gets this long.
+constexpr std::chrono::seconds kLookupGraceTime{1};
 
 absl::StatusOr<std::vector<Address>> ResolveForDialing(const std::string& host, uint16_t port,
-                                                       dns::Deadline deadline) {
+                                                       dns::Deadline deadline,
+                                                       std::chrono::nanoseconds lookup_timeout) {
   dns::HostLookup lookup(host.empty() ? "localhost" : host, port);
   // Some networks drop the queries of one address family, so one family is enough after half of the time.
   const auto now = std::chrono::steady_clock::now();
   bool is_done = lookup.Await(now + (deadline - now) / 2);
-  deadline = std::max(deadline, now + kLookupTimeMin);
+  deadline = std::max(deadline, now + lookup_timeout + kLookupGraceTime);
   while (!is_done && lookup.ListAddresses().empty() && std::chrono::steady_clock::now() < deadline)
     is_done = lookup.Await(std::min(deadline, std::chrono::steady_clock::now() + kNextAddressDelay));
   std::vector<Address> addresses = dns::OrderForDialing(lookup.ListAddresses());
@@ -101,9 +102,10 @@ int RaceConnections(const std::vector<Address>& addresses, dns::Deadline deadlin
 
 absl::StatusOr<int> DialTcp(const std::string& host, uint16_t port,
                             std::chrono::steady_clock::time_point deadline,
-                            std::chrono::nanoseconds* lookup_time) {
+                            std::chrono::nanoseconds lookup_timeout, std::chrono::nanoseconds* lookup_time) {
   const auto start = std::chrono::steady_clock::now();
-  const absl::StatusOr<std::vector<Address>> addresses = ResolveForDialing(host, port, deadline);
+  const absl::StatusOr<std::vector<Address>> addresses =
+      ResolveForDialing(host, port, deadline, lookup_timeout);
   const auto elapsed = std::chrono::steady_clock::now() - start;
   *lookup_time += elapsed;
   deadline += elapsed;
