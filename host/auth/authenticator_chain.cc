@@ -247,7 +247,8 @@ class AuthenticationCall final : public ChainedCall {
   // Returns the writer that tells whether the client has left, or NULL if the API plugin does not support that.
   const kw_writer* FindDepartureWriter() const {
     const kw_writer* const writer = FindLongSessionWriter();
-    return writer != nullptr && (arguments_.maybe_client->flags & KW_CLIENT_TELLS_DEPARTURE) != 0 ? writer : nullptr;
+    return writer != nullptr && (arguments_.maybe_client->flags & KW_CLIENT_TELLS_DEPARTURE) != 0 ? writer
+                                                                                                  : nullptr;
   }
 
   bool HasClientLeft() const {
@@ -539,7 +540,8 @@ int32_t AuthenticatorChain::Authenticate(const kw_evidence& evidence, kw_princip
 int32_t AuthenticatorChain::Identify(const kw_evidence& evidence, kw_client* out, kw_completion* completion) {
   if (out->size < offsetof(kw_client, name) + sizeof out->name) return KW_INVALID_ARGUMENT;
   out->kind = KW_CALLER_ANONYMOUS;
-  out->flags = out->len = out->session.len = 0;
+  out->flags &= KW_CLIENT_TELLS_DEPARTURE;
+  out->len = out->session.len = 0;
   out->shown_at = out->holds_ns = out->lifetime_ns = 0;
   return StartAuthentication(evidence, nullptr, out, completion);
 }

@@ -58,7 +58,8 @@ class ChainTest : public testing::Test, public Logger, public Clock {
                                   self->session.append(ToView(bytes));
                                   return KW_OK;
                                 }};
-    kw_client client = {.size = sizeof(kw_client), .flags = KW_CLIENT_TELLS_DEPARTURE, .long_session = &session_writer};
+    kw_client client = {
+        .size = sizeof(kw_client), .flags = KW_CLIENT_TELLS_DEPARTURE, .long_session = &session_writer};
     std::promise<kw_error> ended;
     kw_completion completion = {.done = &ChainTest::SetResult, .ctx = &ended};
     kw_error error = {};
@@ -616,7 +617,8 @@ TEST_F(ChainTest, AnApiPluginIsNotAskedAboutDeparturesUnlessItOffersThat) {
   Attempt attempt;
   attempt.is_left = true;
   attempt.client.flags = 0;
-  const kw_evidence evidence = {.size = sizeof(kw_evidence), .kind = KW_EVIDENCE_PASSWORD, .primary = ToSlice("alice")};
+  const kw_evidence evidence = {
+      .size = sizeof(kw_evidence), .kind = KW_EVIDENCE_PASSWORD, .primary = ToSlice("alice")};
   const int32_t code = chain_.Identify(evidence, &attempt.client, &attempt.completion);
   EXPECT_EQ(code == KW_PENDING ? attempt.Wait() : code, KW_UNAUTHENTICATED);
 }

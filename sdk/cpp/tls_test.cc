@@ -98,7 +98,7 @@ TEST(ChooseFastGroups, NeverWidensOrWeakensWhatIsAllowed) {
   EXPECT_EQ(detail::ChooseFastGroups({kHybrid, kX25519}, {kX25519, kHybrid}), Groups());
   EXPECT_EQ(detail::ChooseFastGroups({kX25519, kP256Hybrid}, {kX25519, kP256Hybrid}), Groups());
   EXPECT_EQ(detail::ChooseFastGroups({kP384}, {kX25519, kP384}), Groups());
-  EXPECT_EQ(detail::ChooseFastGroups({kP384, kX25519}, {kX25519, kP384}), Groups());
+  EXPECT_EQ(detail::ChooseFastGroups({kP384, kX25519}, {kX25519, kP256, kP384}), Groups({kX25519}));
 }
 
 }  // namespace

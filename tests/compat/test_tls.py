@@ -91,6 +91,7 @@ def test_a_default_go_client_gets_the_hybrid_key_exchange_without_a_retry(serve,
 
 
 def test_the_groups_and_the_version_of_the_system_hold(serve):
+    assert connect(serve("Groups = secp384r1:X25519").endpoint, "-groups", "P-384:P-256:X25519")[1] == "X25519"
     node = serve("Groups = secp384r1\nMinProtocol = TLSv1.3")
     assert connect(node.endpoint, "-groups", "X25519:P-256:P-384")[1] == "secp384r1"
     assert connect(node.endpoint, "-groups", "X25519") is None

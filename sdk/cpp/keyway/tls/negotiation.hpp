@@ -123,23 +123,20 @@ inline std::vector<int> ReadSystemGroups() {
   return groups;
 }
 
-// Returns the groups to which a TLS 1.3 handshake is narrowed, or nothing if OpenSSL's choice stands. That is so if both ends
-// have a post-quantum group, or if the system prefers another classical group.
+// Returns the groups to which a TLS 1.3 handshake is narrowed. Returns nothing, so that OpenSSL's choice stands, if both ends
+// have a post-quantum group, or no fast one.
 inline std::vector<int> ChooseFastGroups(const std::vector<int>& allowed, const std::vector<int>& offered) {
+  const auto is_common = [&](int group) {
+    return std::ranges::count(allowed, group) != 0 && std::ranges::count(offered, group) != 0;
+  };
   std::vector<int> fast;
-  bool is_outranked = false, has_seen_fast = false;
-  for (const int group : allowed) {
-    const bool is_common = std::ranges::find(offered, group) != offered.end();
-    if (group >= kFirstPostQuantumGroup) {
-      is_outranked |= is_common;
-    } else if (group == kGroupX25519 || group == kGroupP256) {
-      has_seen_fast = true;
-      if (is_common) fast.push_back(group);
-    } else {
-      is_outranked |= !has_seen_fast;
+  if (std::ranges::none_of(allowed,
+                           [&](int group) { return group >= kFirstPostQuantumGroup && is_common(group); })) {
+    for (const int group : {kGroupX25519, kGroupP256}) {
+      if (is_common(group)) fast.push_back(group);
     }
   }
-  return is_outranked ? std::vector<int>() : fast;
+  return fast;
 }
 
 inline int NarrowGroups(SSL* ssl, int*, void* allowed) {

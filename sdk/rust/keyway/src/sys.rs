@@ -421,6 +421,7 @@ pub struct kw_exposition {
 }
 
 pub const KW_CLIENT_PASSWORD_IS_TOKEN: u32 = 1;
+
 pub const KW_CLIENT_TELLS_DEPARTURE: u32 = 2;
 
 pub const KW_CLIENT_NAME_BYTES_MAX: u32 = 4096;
