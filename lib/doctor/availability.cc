@@ -179,9 +179,11 @@ void ReportNoLeader(const Survey& survey, size_t answering, size_t voters, Diagn
   }
   std::string advice = errors + "Start members until a majority runs. If they are permanently lost, see ";
   if (2 * answering > voters) {
-    advice = errors.empty() ? "If this persists, the members cannot reach each other. Check that each listens at "
-                              "its peer URL (" + Joined(urls, "; ") + ") and that no firewall blocks it. "
-                            : errors + "Correct that, and the members elect a leader. ";
+    advice = errors.empty()
+                 ? "If this persists, the members cannot reach each other. Check that each listens at "
+                   "its peer URL (" +
+                       Joined(urls, "; ") + ") and that no firewall blocks it. "
+                 : errors + "Correct that, and the members elect a leader. ";
     advice += "To correct a URL without a quorum, see ";
   }
   diagnosis->Add(
@@ -430,8 +432,9 @@ void CheckRole(const Survey& survey, const MemberView& member, Diagnosis* diagno
     advice = "Check the network between its peer URL (" + Joined(member.member.peerurls()) +
              ") and the other members. If a ping passes, check the firewalls and the MTU. ";
   }
-  diagnosis->Add(Cause::kMemberCutOff, member.name(), text.empty() ? "has no contact with the leader" : text,
-                 advice + "It sends its clients to the others, and resumes by itself. See " + kTroubleshootingPage);
+  diagnosis->Add(
+      Cause::kMemberCutOff, member.name(), text.empty() ? "has no contact with the leader" : text,
+      advice + "It sends its clients to the others, and resumes by itself. See " + kTroubleshootingPage);
 }
 
 // Two followers need their connection only after the leader has failed.
@@ -451,7 +454,8 @@ void CheckPeerLinks(const Survey& survey, Diagnosis* diagnosis) {
       }
     }
     if (peers.empty()) continue;
-    if (advice.empty()) advice = "Check the firewalls and the peer URLs, which `keywayctl member list` shows. ";
+    if (advice.empty())
+      advice = "Check the firewalls and the peer URLs, which `keywayctl member list` shows. ";
     diagnosis->Add(Cause::kPeerLinkDown, member->name(), "has no peer connection to " + Joined(peers, ", "),
                    advice + "These members run, but they cannot vote for each other if the leader fails");
   }

@@ -43,7 +43,9 @@ def serve(make_cluster, ca, monkeypatch, tmp_path):
 
 def write_policy(folder, lines):
     path = folder / "openssl.cnf"
-    path.write_text(f"openssl_conf = init\n[init]\nssl_conf = ssl\n[ssl]\nsystem_default = own\n[own]\n{lines}\n")
+    path.write_text(
+        f"openssl_conf = init\n[init]\nssl_conf = ssl\n[ssl]\nsystem_default = own\n[own]\n{lines}\n"
+    )
     return path
 
 
@@ -60,7 +62,12 @@ def connect(endpoint, *arguments):
     [
         pytest.param(None, ["-server-step=13"], id="sample"),
         pytest.param(None, ["-random=3000"], id="whole", marks=pytest.mark.release),
-        pytest.param(peers.openssl_3_5, ["-random=3000", "-seed=2", "-server-step=13"], id="openssl-3.5", marks=pytest.mark.release),
+        pytest.param(
+            peers.openssl_3_5,
+            ["-random=3000", "-seed=2", "-server-step=13"],
+            id="openssl-3.5",
+            marks=pytest.mark.release,
+        ),
     ],
 )
 def test_the_matrix_of_chains_has_the_results_of_go(serve, need, tmp_path, openssl, size):
@@ -86,12 +93,17 @@ def test_the_matrix_of_chains_has_the_results_of_go(serve, need, tmp_path, opens
 def test_a_default_go_client_gets_the_hybrid_key_exchange_without_a_retry(serve, need):
     node = serve(variables={"LD_LIBRARY_PATH": need(peers.openssl_3_5)})
     for endpoint in (node.endpoint, f"127.0.0.1:{node.peer_port}"):
-        assert subprocess.check_output([need(peers.chains), "group", endpoint], text=True) == "X25519MLKEM768 false\n"
+        assert (
+            subprocess.check_output([need(peers.chains), "group", endpoint], text=True)
+            == "X25519MLKEM768 false\n"
+        )
     assert connect(node.endpoint, "-groups", "P-384:X25519")[1] == "X25519"
 
 
 def test_the_groups_and_the_version_of_the_system_hold(serve):
-    assert connect(serve("Groups = secp384r1:X25519").endpoint, "-groups", "P-384:P-256:X25519")[1] == "X25519"
+    assert (
+        connect(serve("Groups = secp384r1:X25519").endpoint, "-groups", "P-384:P-256:X25519")[1] == "X25519"
+    )
     node = serve("Groups = secp384r1\nMinProtocol = TLSv1.3")
     assert connect(node.endpoint, "-groups", "X25519:P-256:P-384")[1] == "secp384r1"
     assert connect(node.endpoint, "-groups", "X25519") is None
@@ -126,7 +138,14 @@ def test_a_weak_certificate_that_the_chain_does_not_need_is_left_out(serve, ca, 
     files = {"cert_file": chain, "key_file": own.key, "ca_file": ca.cert, "client_certificate": "required"}
     node = serve("CipherString = DEFAULT:@SECLEVEL=2", **files)
 
-    run_keywayctl(f"--endpoints={node.endpoint}", f"--cacert={ca.cert}", f"--cert={chain}", f"--key={own.key}", "get", "k")
+    run_keywayctl(
+        f"--endpoints={node.endpoint}",
+        f"--cacert={ca.cert}",
+        f"--cert={chain}",
+        f"--key={own.key}",
+        "get",
+        "k",
+    )
 
 
 def test_a_command_finds_the_system_roots_and_matches_a_final_dot_as_go_does(serve, ca, tmp_path):

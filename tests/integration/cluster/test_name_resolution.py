@@ -3,9 +3,9 @@
 
 import os
 import re
-import time
 import socket
 import struct
+import time
 import urllib.request
 
 import pytest

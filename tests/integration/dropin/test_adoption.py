@@ -235,9 +235,22 @@ def test_the_check_verifies_the_whole_chain_of_the_peer_certificate(make_etcd, t
     def check(issuer, *extensions, days=2, more=(), is_revoked=False):
         """etcd keeps running on its own files, as it does on open connections."""
         trusted, own = tmp_path / "trusted.pem", issue(issuer, "/CN=member", *extensions)
-        renew = ["openssl", "x509", "-in", root.cert, "-key", root.directory / "root-key.pem", "-out", trusted]
+        renew = [
+            "openssl",
+            "x509",
+            "-in",
+            root.cert,
+            "-key",
+            root.directory / "root-key.pem",
+            "-out",
+            trusted,
+        ]
         subprocess.run([*renew, "-days", str(days)], check=True, capture_output=True)
-        flags = [f"--peer-cert-file={own.cert}", f"--peer-key-file={own.key}", f"--peer-trusted-ca-file={trusted}"]
+        flags = [
+            f"--peer-cert-file={own.cert}",
+            f"--peer-key-file={own.key}",
+            f"--peer-trusted-ca-file={trusted}",
+        ]
         if is_revoked:
             root.revoke(own)
         (tmp_path / "list.pem").write_text(root.list_text())

@@ -208,7 +208,7 @@ impl Context {
         let ssl = &*self.ssl;
         let is_default = |name: &&str| {
             let algorithm = name.strip_prefix("ECDHE-ECDSA-").or_else(|| name.strip_prefix("ECDHE-RSA-"));
-            algorithm.is_some_and(|algorithm| DEFAULT_ALGORITHMS.contains(&algorithm))
+            matches!(algorithm, Some(algorithm) if DEFAULT_ALGORITHMS.contains(&algorithm))
         };
         // SAFETY: the context exists, the names of ciphers are static, and OpenSSL copies the list.
         unsafe {
