@@ -24,7 +24,6 @@ constexpr uint64_t kProbeTimeoutNs = 5'000'000'000;
 constexpr size_t kHeldResponseBytesMax = 4096;
 constexpr std::string_view kConsolePath = "/ui/";
 constexpr std::string_view kProbeKey = "health";
-constexpr char kStillStarting[] = "etcdserver: member is impaired: it is still starting";
 constexpr const char* kNonLearner = "non_learner";
 constexpr const char* kDataCorruption = "data_corruption";
 constexpr const char* kSerializableRead = "serializable_read";

@@ -16,6 +16,9 @@
 
 namespace keyway::api_etcd {
 
+// The failure of a health check before the start has ended. The kernel refuses requests with the same text.
+inline constexpr char kStillStarting[] = "etcdserver: member is impaired: it is still starting";
+
 class Connection;
 class GatewayCall;
 

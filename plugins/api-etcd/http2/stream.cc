@@ -217,7 +217,7 @@ bool Stream::CheckStart() {
     return false;
   }
   if (IsPrematureHealthCheck()) {
-    Finish({KW_UNAVAILABLE, "etcdserver: member is impaired: it is still starting"});
+    Finish({KW_UNAVAILABLE, kStillStarting});
     return false;
   }
   if (head_.is_client_version_odd()) {
