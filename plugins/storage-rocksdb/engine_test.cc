@@ -96,6 +96,7 @@ class RocksdbEngineTest : public ::testing::Test {
     options.create_if_missing = true;
     options.compression = rocksdb::kNoCompression;
     options.compaction_style = style;
+    options.disable_auto_compactions = true;  // They would race with the test that arranges the tables.
     std::unique_ptr<rocksdb::DB> database;
     EXPECT_TRUE(OpenDatabase(options, directory_ + "/db", &database).ok());
     return database;
