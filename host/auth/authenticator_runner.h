@@ -4,7 +4,7 @@
 // at the deadline and ignore the plugin's late result. Passwords are checked on threads of this class, because a
 // directory may block.
 //
-// A plugin with a queue writes an empty slice to kw_principal.session when it begins a call. The result is CANCELLED if nobody
+// A plugin with a queue writes an empty slice to kw_principal.session when it begins a call. The result is CANCELLED if no client
 // waits for that call any more. While such a queue moves, the time in it does not count towards the deadline.
 #pragma once
 
