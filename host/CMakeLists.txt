@@ -15,6 +15,9 @@ function(keyway_host_library NAME)
   endif()
 endfunction()
 
+keyway_host_library(keyway_config COLD FOLDER config
+  SOURCES bounds.cc deployment.cc document.cc schema.cc config.cc stacks.cc LIBS keyway_base)
+keyway_test(NAME config_test SOURCES config/config_test.cc LIBS keyway_config)
 keyway_host_library(keyway_tracing FOLDER plugins SOURCES traced_callbacks.cc traced_plugin.cc
   LIBS keyway_loader keyway_supervision)
 keyway_host_library(keyway_authentication LIGHT FOLDER auth

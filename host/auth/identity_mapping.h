@@ -10,7 +10,7 @@
 #include <string_view>
 #include <vector>
 
-#include "kernel/config/schema.h"
+#include "host/config/schema.h"
 #include "keyway/abi.h"
 
 namespace keyway {

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "absl/status/statusor.h"
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 #include "keyway/text_file.hpp"
 
 namespace keyway::base_config {

@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "host/common/machine_defaults.h"
-#include "kernel/config/deployment.h"
+#include "host/config/deployment.h"
 #include "keyway/text_file.hpp"
 #include "process/scratch_file.h"
 

@@ -6,8 +6,8 @@
 
 #include "absl/strings/str_join.h"
 #include "host/common/installation.h"
+#include "host/config/document.h"
 #include "host/plugins/dist_lock.h"
-#include "kernel/config/document.h"
 #include "keyway/text_file.hpp"
 #include "layout/disk_files.h"
 

@@ -12,7 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "host/common/generated_config.h"
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 #include "keyway/files.hpp"
 
 namespace keyway {

@@ -7,9 +7,9 @@
 #include <vector>
 
 #include "host/common/memory_budget.h"
+#include "host/config/config.h"
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
-#include "kernel/config/config.h"
 
 namespace keyway {
 

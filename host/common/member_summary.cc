@@ -10,7 +10,7 @@
 #include "host/common/config_file.h"
 #include "host/common/generated_config.h"
 #include "host/common/installation.h"
-#include "kernel/config/stacks.h"
+#include "host/config/stacks.h"
 
 namespace keyway {
 namespace {

@@ -10,7 +10,7 @@
 #include <map>
 #include <string>
 
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 
 namespace keyway {
 

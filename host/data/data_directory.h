@@ -4,9 +4,9 @@
 #include <string>
 #include <vector>
 
+#include "host/config/config.h"
+#include "host/config/schema.h"
 #include "host/data/required_access.h"
-#include "kernel/config/config.h"
-#include "kernel/config/schema.h"
 
 namespace keyway {
 

@@ -18,9 +18,9 @@
 #include <string>
 #include <vector>
 
+#include "host/config/config.h"
+#include "host/config/schema.h"
 #include "host/data/directory_files.h"
-#include "kernel/config/config.h"
-#include "kernel/config/schema.h"
 #include "layout/work_directories.h"
 
 namespace keyway {

@@ -10,8 +10,8 @@
 #include <vector>
 
 #include "host/common/directory_swap.h"
-#include "kernel/config/config.h"
-#include "kernel/config/schema.h"
+#include "host/config/config.h"
+#include "host/config/schema.h"
 
 namespace keyway {
 

@@ -3,8 +3,8 @@
 
 #include <string>
 
+#include "host/config/config.h"
 #include "host/plugins/plugin_set.h"
-#include "kernel/config/config.h"
 #include "kernel/replica/core_config.h"
 
 namespace keyway {

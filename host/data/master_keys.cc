@@ -14,7 +14,7 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
-#include "kernel/config/stacks.h"
+#include "host/config/stacks.h"
 #include "keyway/bbolt/format.hpp"
 #include "keyway/entry_names.hpp"
 #include "keyway/store_marks.hpp"

@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 #include "kernel/replica/core_config.h"
 #include "host/plugins/plugin_set.h"
 

@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "kernel/config/config.h"
-#include "kernel/config/schema.h"
+#include "host/config/config.h"
+#include "host/config/schema.h"
 #include "keyway/owner.hpp"
 
 namespace keyway {

@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "host/common/directory_swap.h"
+#include "host/config/config.h"
 #include "host/plugins/plugin_set.h"
-#include "kernel/config/config.h"
 
 namespace keyway {
 

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <vector>
 
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 
 namespace keyway {
 

@@ -8,9 +8,9 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "host/config/bounds.h"
 #include "host/live/issuer_settings.h"
 #include "host/system/stderr_logger.h"
-#include "kernel/config/bounds.h"
 #include "text/ambiguous_value.h"
 
 namespace keyway {

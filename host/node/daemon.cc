@@ -14,11 +14,11 @@
 #include <utility>
 #include <vector>
 
+#include "host/config/config.h"
 #include "kernel/api/member_handle.h"
 #include "kernel/base/check.h"
 #include "kernel/base/reply_reaper.h"
 #include "kernel/base/watch_delivery.h"
-#include "kernel/config/config.h"
 #include "host/data/auto_restore.h"
 #include "host/data/data_directory.h"
 #include "host/data/data_swap.h"

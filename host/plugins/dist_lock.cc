@@ -11,8 +11,8 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "host/config/document.h"
 #include "kernel/base/sha256.h"
-#include "kernel/config/document.h"
 #include "keyway/text_file.hpp"
 
 namespace keyway {

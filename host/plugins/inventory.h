@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/config/schema.h"
+#include "host/config/schema.h"
 #include "kernel/plugin/manifest.h"
 
 namespace keyway {

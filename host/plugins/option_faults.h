@@ -5,7 +5,7 @@
 
 #include <vector>
 
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 #include "keyway/abi.h"
 
 namespace keyway {

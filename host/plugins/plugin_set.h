@@ -22,8 +22,8 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "host/config/config.h"
 #include "kernel/base/failure.h"
-#include "kernel/config/config.h"
 #include "host/plugins/host_services.h"
 #include "host/plugins/inventory.h"
 #include "kernel/plugin/loader.h"

@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "host/config/stacks.h"
 #include "host/plugins/option_faults.h"
-#include "kernel/config/stacks.h"
 #include "kernel/plugin/manifest.h"
 #include "keyway/key_source.hpp"
 

@@ -10,9 +10,9 @@
 #include <string>
 #include <vector>
 
+#include "host/config/config.h"
 #include "host/plugins/host_services.h"
 #include "host/plugins/inventory.h"
-#include "kernel/config/config.h"
 #include "kernel/plugin/loader.h"
 #include "keyway/inner_service.hpp"
 

@@ -5,8 +5,8 @@
 
 #include <string>
 
+#include "host/config/config.h"
 #include "host/plugins/inventory.h"
-#include "kernel/config/config.h"
 
 namespace keyway {
 

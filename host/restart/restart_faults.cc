@@ -18,6 +18,7 @@
 #include "absl/strings/str_split.h"
 #include "host/common/installation.h"
 #include "host/common/restart_check.h"
+#include "host/config/deployment.h"
 #include "host/data/directory_files.h"
 #include "host/data/master_keys.h"
 #include "host/start/config_checks.h"
@@ -26,7 +27,6 @@
 #include "host/system/exit_codes.h"
 #include "kernel/base/bytes.h"
 #include "kernel/base/sha256.h"
-#include "kernel/config/deployment.h"
 #include "layout/disk_files.h"
 
 namespace keyway {

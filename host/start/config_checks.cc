@@ -15,10 +15,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "host/config/deployment.h"
 #include "host/data/data_swap.h"
 #include "host/data/master_keys.h"
 #include "host/start/start_policy.h"
-#include "kernel/config/deployment.h"
 #include "keyway/url.hpp"
 #include "text/ambiguous_value.h"
 

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "host/config/config.h"
 #include "host/plugins/plugin_set.h"
-#include "kernel/config/config.h"
 
 namespace keyway {
 

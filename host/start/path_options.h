@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "host/config/config.h"
 #include "host/plugins/plugin_set.h"
-#include "kernel/config/config.h"
 
 namespace keyway {
 

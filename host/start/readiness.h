@@ -9,11 +9,11 @@
 #include <cstdint>
 #include <string>
 
+#include "host/config/config.h"
 #include "host/start/silent_members.h"
 #include "kernel/api/member_handle.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/log.h"
-#include "kernel/config/config.h"
 #include "kernel/plugin/tables.h"
 
 namespace keyway {

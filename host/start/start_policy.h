@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
+#include "host/config/config.h"
 #include "host/plugins/host_services.h"
 #include "host/plugins/plugin_set.h"
-#include "kernel/config/config.h"
 #include "kernel/replica/core_config.h"
 
 namespace keyway {

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "host/config/config.h"
 #include "kernel/base/log.h"
-#include "kernel/config/config.h"
 
 namespace keyway {
 

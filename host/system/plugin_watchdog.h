@@ -3,9 +3,9 @@
 // Runs the watchdog of lib/supervision for a node, with the deadlines of [check].
 #pragma once
 
+#include "host/config/config.h"
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
-#include "kernel/config/config.h"
 
 namespace keyway {
 

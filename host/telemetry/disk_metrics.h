@@ -7,9 +7,9 @@
 #include <functional>
 #include <vector>
 
+#include "host/config/config.h"
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
-#include "kernel/config/config.h"
 
 namespace keyway {
 

@@ -64,7 +64,7 @@ def find_definition(tokens: Tokens, array: str) -> int:
 
 
 def read_kernel_options(sources: Sources) -> dict[str, list[Option]]:
-    tokens = tokens_below(sources, "kernel/config")
+    tokens = tokens_below(sources, "host/config")
     fields = find_tables(tokens, "kw_config_field")
     schemas = find_tables(tokens, "KernelSchema")["kKernelSchemas"]
     tables = {str(section[0]): table[0] for section, table in schemas} | {"transport": "kTransportFields"}
@@ -89,7 +89,7 @@ def read_kernel_options(sources: Sources) -> dict[str, list[Option]]:
 
 def read_plugin_sections(sources: Sources) -> list[str]:
     return [
-        row[0][0] for row in find_tables(tokens_below(sources, "kernel/config"), "PluginKind")["kPluginKinds"]
+        row[0][0] for row in find_tables(tokens_below(sources, "host/config"), "PluginKind")["kPluginKinds"]
     ]
 
 

@@ -22,7 +22,6 @@ KERNEL = {
     "lease": {"base", "mvcc"},
     "auth": {"base", "mvcc"},
     "member": {"base", "raft"},
-    "config": {"base"},
     "plugin": {"base"},
     "state": {"auth", "base", "mvcc", "lease", "member"},
     "engine": {"base", "mvcc", "state"},
@@ -32,8 +31,8 @@ KERNEL = {
     "core": {"api", "base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
 }
 # The folders of the host. Each may include those before it.
-HOST = ["policy", "auth", "plugins", "system", "common", "offline", "data", "start", "restart", "live", "admission", "memory", "times", "telemetry", "reports", "node"]
-# The kernel's headers that the running host may include, apart from base, config and plugin.
+HOST = ["policy", "config", "auth", "plugins", "system", "common", "offline", "data", "start", "restart", "live", "admission", "memory", "times", "telemetry", "reports", "node"]
+# The kernel's headers that the running host may include, apart from base and plugin.
 KERNEL_FOR_HOST = {
     "kernel/api/view.h", "kernel/api/kernel.h",  # The running member.
     "kernel/api/member_handle.h", "kernel/replica/core_config.h",  # Its start, its stop and its clients' requests.
@@ -43,19 +42,17 @@ KERNEL_FOR_HOST = {
 }
 # host/offline uses the kernel's internals on a stopped member. Other folders see only this header of it.
 OFFLINE_ENTRY = "host/offline/offline.h"
-# The most headers of the kernel, apart from base, config and plugin, that the running host may reach, directly or not.
+# The most headers of the kernel, apart from base and plugin, that the running host may reach, directly or not.
 REACHED_HEADERS_MAX = 60
-KERNEL_LOGIC = re.compile(r"kernel/(?!base/|config/|plugin/)")
+KERNEL_LOGIC = re.compile(r"kernel/(?!base/|plugin/)")
 # The view returns constant objects, and the running host must not make them writable.
 INTERNALS = re.compile(r"\bconst_cast<\s*(\w+::)*[A-Z]|\.work\(\)")
 # A method of the view is const, and so is the target of a pointer or reference that it returns.
 WRITABLE = re.compile(r"^  (?!const )[\w:<>]+[*&] \w+\(|^  (?!explicit )\w[^(;]*\((?![^;{]*\) const\b)", re.M)
 NO_CODE = re.compile(r'//.*|\[\[nodiscard\]\] |"(\\.|[^"\\\n])*"')
 # Folder of tools -> folders of the kernel and of the host that it may include.
-SHARED = {"kernel/base", "kernel/config", "kernel/plugin", "host/auth", "host/plugins", "host/system", "host/common"}
+SHARED = {"kernel/base", "kernel/plugin", "host/config", "host/auth", "host/plugins", "host/system", "host/common"}
 TOOLS = {"tools/ctl": SHARED, "tools/etcd": SHARED, "tools/daemon": {*SHARED, "host/start", "host/node"}}
-# Third-party headers of the kernel, each in one file.
-ONLY_IN = {"toml++/": "kernel/config/document.cc"}
 # Files, sockets, time: a plugin's business. The loader looks at libraries.
 FORBIDDEN_SYSTEM = re.compile(
     r"^(fstream|filesystem|chrono|ctime|time\.h|fcntl\.h|dlfcn\.h|poll\.h|signal\.h|netdb\.h"
@@ -143,9 +140,6 @@ def check_kernel(path, form, name):
         return "the kernel includes the C ABI only, not sdk/cpp" if name.endswith(".hpp") else None
     if name.startswith(("absl/", "keyway/")):
         return None
-    for prefix, owner in ONLY_IN.items():
-        if name.startswith(prefix):
-            return None if path == owner else f"only {owner} may include {prefix}"
     if is_test(path) or name.startswith(("gtest/", "gmock/")):
         if name.startswith(("gtest/", "gmock/")) and not is_test(path):
             return "gtest outside of a test"

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "host/common/base_config.h"
-#include "kernel/config/document.h"
+#include "host/config/document.h"
 
 namespace keyway::etcd_flags {
 

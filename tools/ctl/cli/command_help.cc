@@ -9,7 +9,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_split.h"
 #include "cli/command.h"
-#include "kernel/config/schema.h"
+#include "host/config/schema.h"
 
 namespace keyway::ctl {
 namespace {

@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/config/document.h"
+#include "host/config/document.h"
 #include "keyway/option.h"
 #include "keyway/slice.hpp"
 #include "keyway/utf8.hpp"

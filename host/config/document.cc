@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The one file of the kernel that compiles toml++ (header-only, without exceptions).
-#include "kernel/config/document.h"
+// The one file of the server that compiles toml++ (header-only, without exceptions).
+#include "host/config/document.h"
 
 #include <algorithm>
 #include <charconv>
 #include <sstream>
 
-#include "kernel/config/bounds.h"
+#include "host/config/bounds.h"
 
 #define TOML_HEADER_ONLY 1
 #define TOML_EXCEPTIONS 0

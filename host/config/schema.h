@@ -12,7 +12,7 @@
 #include <string_view>
 #include <vector>
 
-#include "kernel/config/document.h"
+#include "host/config/document.h"
 #include "keyway/option.h"
 
 namespace keyway {

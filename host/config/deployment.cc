@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "kernel/config/deployment.h"
+#include "host/config/deployment.h"
 
 #include <algorithm>
 #include <optional>

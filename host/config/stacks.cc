@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "kernel/config/stacks.h"
+#include "host/config/stacks.h"
 
 #include <algorithm>
 #include <optional>

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 
 namespace keyway {
 

@@ -7,7 +7,7 @@
 #include <optional>
 #include <string_view>
 
-#include "kernel/config/document.h"
+#include "host/config/document.h"
 
 namespace keyway {
 

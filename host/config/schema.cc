@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Types of options, their texts, and the check of a section.
-#include "kernel/config/schema.h"
+#include "host/config/schema.h"
 
 #include <algorithm>
 #include <numeric>

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The kernel's schema, and the rules between its options.
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 
 #include <algorithm>
 
-#include "kernel/config/stacks.h"
+#include "host/config/stacks.h"
 #include "keyway/site_name.h"
 
 namespace keyway {

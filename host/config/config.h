@@ -28,8 +28,8 @@
 #include <string_view>
 #include <vector>
 
-#include "kernel/config/document.h"
-#include "kernel/config/schema.h"
+#include "host/config/document.h"
+#include "host/config/schema.h"
 
 namespace keyway {
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "kernel/config/bounds.h"
+#include "host/config/bounds.h"
 
 #include <algorithm>
 #include <string>

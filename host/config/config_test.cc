@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Messages are compared as a whole: they are what an operator works with.
-#include "kernel/config/config.h"
+#include "host/config/config.h"
 
 #include <gtest/gtest.h>
 
