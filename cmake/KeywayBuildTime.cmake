@@ -7,6 +7,7 @@ set(KEYWAY_OPTIMIZED $<CONFIG:Release,RelWithDebInfo>)
 # the names in those must be unique in a library.
 set(CMAKE_UNITY_BUILD ${KEYWAY_UNITY})
 set(CMAKE_UNITY_BUILD_BATCH_SIZE 24)
+set(CMAKE_UNITY_BUILD_RELOCATABLE ON)  # A batch names its files by relative paths, so clones can share its object.
 
 # By default, gcc spends about 6 % of its time on collecting garbage. Now it starts to collect at 1 GiB.
 add_compile_options($<$<COMPILE_LANG_AND_ID:CXX,GNU>:--param=ggc-min-heapsize=524288>)
@@ -15,10 +16,16 @@ find_program(KEYWAY_CCACHE ccache)
 if(KEYWAY_CCACHE)
   # ccache does not cache a file that uses a precompiled header without the sloppiness. The other settings keep the path
   # of the source tree out of the objects and their keys, so that all clones on a machine share one cache.
-  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros,locale
-    CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 ${KEYWAY_CCACHE})
-  set(CMAKE_C_COMPILER_LAUNCHER ${KEYWAY_CCACHE})
-  add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
+  set(launcher env CCACHE_SLOPPINESS=pch_defines,time_macros,locale CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1)
+  if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+    # ccache cannot tell the compiler from the name c++. It would then tie each precompiled header, and so every object,
+    # to the modification times of one clone.
+    list(APPEND launcher CCACHE_COMPILERTYPE=gcc)
+  endif()
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${launcher} ${KEYWAY_CCACHE})
+  set(CMAKE_C_COMPILER_LAUNCHER ${CMAKE_CXX_COMPILER_LAUNCHER})
+  file(RELATIVE_PATH source_from_build ${CMAKE_BINARY_DIR} ${CMAKE_SOURCE_DIR})
+  add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/= -fmacro-prefix-map=${source_from_build}=)
   add_compile_options("$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")
 endif()
 

@@ -26,6 +26,8 @@ endif()
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "${optimization} -g1 -DNDEBUG")
 set(CMAKE_C_FLAGS_RELWITHDEBINFO "${optimization} -g1 -DNDEBUG")
 
+add_link_options(-Wl,--build-id)  # It matches a crash trace or a profile with its symbol file.
+
 # The hardening applies to every target. tests/arch/hardening_test.py checks the shipped files.
 add_compile_definitions(_GLIBCXX_ASSERTIONS)
 add_compile_options(-fstack-protector-strong -fstack-clash-protection)

@@ -151,7 +151,7 @@ def check_kernel(path, form, name):
     if name in SYSTEM_ALLOWED.get(path, set()):
         return None
     if "/" in name and not name.startswith("sys/"):
-        return "the kernel knows no library but Abseil and toml++"
+        return "the kernel knows no library but Abseil"
     if not re.match(r"^(sys/)?[a-z0-9_]+(\.h)?$", name):
         return "not a standard header"
     if re.match(r"^(lmdb|nghttp2|openssl|zlib|rocksdb|ares)", name):
