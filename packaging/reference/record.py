@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The recorded list of everything that programs may rely on. Entries are added and never removed."""
+"""The recorded list of everything that programs may rely on. The tool only adds entries. A removal is made by hand."""
 
 import pathlib
 import re
@@ -9,9 +9,11 @@ from .model import Flag, Interface
 
 PATH = pathlib.Path(__file__).with_name("interface.txt")
 HEADER = """\
-# Every name that Keyway has released. Users' programs rely on them, so never remove or change a line.
+# The names that users' programs may rely on. Remove a line only as the compatibility rules in CONTRIBUTING.md allow,
+# and put the upgrade step into CHANGELOG.md.
 # `python3 packaging/make_reference.py` adds new names.
 """
+REMOVAL_ADVICE = "restore the name, or remove it as the header of packaging/reference/interface.txt describes"
 
 
 def list_flags(command: str, flags: Iterable[Flag]) -> set[str]:

@@ -121,12 +121,10 @@ class ReleaseCheck:
     def write_page(self) -> str:
         page, records = self._root / "docs" / "stability.md", self.read_records()
         rows = [
-            ["Step", "Result", "Shortened", "Product changed since", "Commit", "Minutes"],
-            [*["---"] * 5, "---:"],
+            ["Step", "Last result", "Shortened", "Product changed since", "Commit", "Minutes", "Last full run"],
+            [*["---"] * 5, "---:", "---"],
+            *([f"`{step}`", *self._describe_step(step, records.get(step, []))] for step in STEPS),
         ]
-        for step in STEPS:
-            for number, record in enumerate(records.get(step) or [None]):
-                rows.append([f"`{step}`{', repeated' if number else ''}", *self._describe_step(step, record)])
         # The first record is that of the full run, if there is one.
         coverage = next((run.coverage for run in records.get("coverage", []) if run.coverage), "")
         results = "".join(f"| {' | '.join(row)} |\n" for row in rows)
@@ -143,17 +141,21 @@ class ReleaseCheck:
             return "its build configuration is that of the previous release"
         return None
 
-    def _describe_step(self, step: str, record: Record | None) -> list[str]:
-        if record is None:
+    def _describe_step(self, step: str, runs: Sequence[Record]) -> list[str]:
+        """Describes the last run. A shortened pass must not hide an earlier failure, so the row names that too."""
+        if not runs:
             reason = self._explain_skip(step)
-            return [f"skipped: {reason}" if reason else "not run", *["-"] * 4]
+            return [f"skipped: {reason}" if reason else "not run", *["-"] * 5]
+        *earlier, record = runs
+        result = record.result + (" after a failure" if any(run.result == "failed" for run in earlier) else "")
         settings = " ".join(record.settings).replace("|", r"\|")
         return [
-            record.result + (f" (skipped tests: {record.skipped_tests})" if record.skipped_tests else ""),
+            result + (f" (skipped tests: {record.skipped_tests})" if record.skipped_tests else ""),
             f"yes: `{settings}`" if settings else "no",
             "yes" if changes.has_changed(self._root, record.commit, changes.PRODUCT) else "no",
             record.commit,
             f"{record.seconds / 60:.1f}",
+            f"{runs[0].result} on {runs[0].commit}" if runs[0].is_full_run() else "none",
         ]
 
     def _require_committed(self, pathspecs: Sequence[str]) -> None:

@@ -115,27 +115,31 @@ def test_the_page_names_every_shortcoming(check, tmp_path):
 
 
 def read_runs(root, step):
-    rows = re.findall(
-        rf"(?m)^\| `{step}`(.*?) \| (.*?) \| (.*?) \|", (root / "docs/stability.md").read_text()
-    )
-    return [" ".join(row).strip(", ") for row in rows]
+    """Returns the step's last result, its shortening, and the result of its last full run."""
+    (row,) = re.findall(rf"(?m)^\| `{step}` \| (.*) \|$", (root / "docs/stability.md").read_text())
+    result, shortened, *_, full_run = row.split(" | ")
+    return [result, shortened, full_run.split()[0]]
 
 
-def test_a_full_run_stays_beside_its_repetitions(check, tmp_path):
+def test_a_repetition_hides_neither_the_full_run_nor_a_failure(check, tmp_path):
     check.run(["sim"], FAILING)
     append(tmp_path, "kernel/fix.cc")
     commit(tmp_path)
     check.run(["sim"], {**PLAIN, "ARGS": "--seed 7"})
     check.run(["sim"], {**PLAIN, "SECONDS": "5"})
 
-    assert read_runs(tmp_path, "sim") == [
-        "failed no",
-        "repeated passed yes: `ARGS=--seed 7`",
-        "repeated passed yes: `SECONDS=5`",
-    ]
+    assert read_runs(tmp_path, "sim") == ["passed after a failure", "yes: `SECONDS=5`", "failed"]
+    assert [run.settings for run in check.read_records()["sim"]] == [[], ["ARGS=--seed 7"], ["SECONDS=5"]]
     assert not list_done(check)
     check.run(["sim"], PLAIN)
-    assert read_runs(tmp_path, "sim") == ["passed no"]
+    assert read_runs(tmp_path, "sim") == ["passed", "no", "passed"]
+
+
+def test_a_shortened_failure_stays_on_the_page(check, tmp_path):
+    check.run(["sim"], {**FAILING, "SECONDS": "9"})
+    check.run(["sim"], {**PLAIN, "SECONDS": "5"})
+
+    assert read_runs(tmp_path, "sim") == ["passed after a failure", "yes: `SECONDS=5`", "none"]
 
 
 def test_only_a_repetition_that_fails_reopens_a_step(check):
@@ -220,7 +224,7 @@ def test_an_interrupted_step_is_open_and_keeps_its_earlier_result(check, monkeyp
     def interrupt_make(command, **options):
         if command[0] == "make":
             # A killed check writes nothing more.
-            assert read_runs(tmp_path, "sim") == ["passed no", "repeated unfinished no"]
+            assert read_runs(tmp_path, "sim") == ["unfinished", "no", "passed"]
             raise KeyboardInterrupt
         return call(command, **options)
 

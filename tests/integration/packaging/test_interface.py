@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""No released name disappears, every new one is recorded, and the generated reference pages are current."""
+"""No name disappears by accident, every new one is recorded, and the generated reference pages are current."""
 
 import pathlib
 import re
@@ -26,7 +26,7 @@ def interface():
 
 
 def test_no_released_name_is_gone(interface):
-    assert sorted(record.read_entries() - record.list_entries(interface)) == [], "restore these names"
+    assert sorted(record.read_entries() - record.list_entries(interface)) == [], record.REMOVAL_ADVICE
 
 
 def test_every_name_is_recorded(interface):
