@@ -12,10 +12,8 @@ if(NOT PROJECT_IS_TOP_LEVEL)
 endif()
 
 cmake_minimum_required(VERSION 4.4)
-# The arm64 image is built with Debian's cross compiler, which matches the libraries in its sysroot.
-if(NOT CMAKE_CROSSCOMPILING AND (
-    (CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16) OR
-    (CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 22)))
+if((CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16) OR
+    (CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 22))
   message(FATAL_ERROR "Keyway needs GCC 16 or Clang 22, but ${CMAKE_CXX_COMPILER} has version "
     "${CMAKE_CXX_COMPILER_VERSION}. Run `make clean`, and set CC and CXX to a newer compiler.")
 endif()

@@ -35,7 +35,7 @@ PACKAGES_TEST := python3-venv ca-certificates abigail-tools libsqlite3-dev lible
 PACKAGES_PODS = containernetworking-plugins $(if $(shell command -v containerd),,containerd runc)
 # The upgrade tests build release 0.1, which uses yaml-cpp.
 PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) $(PACKAGES_PODS) libyaml-cpp-dev $(if $(shell command -v chromium),,chromium)
-PACKAGES_ARM64 := g++-aarch64-linux-gnu qemu-user-static python3 binutils util-linux iproute2 curl
+PACKAGES_ARM64 = $(PACKAGES_CLANG) binutils-aarch64-linux-gnu qemu-user-static python3 binutils util-linux iproute2 curl
 # The arm64 libraries of the image, which has no gRPC.
 LIBRARIES_ARM64 = $(filter-out libgrpc++-dev libgtest-dev libgmock-dev,$(filter %-dev,$(PACKAGES_BUILD)))
 PACKAGES_CLANG := clang-22
@@ -227,14 +227,14 @@ sim-compilers: build-all ## check that the simulator gives the same traces when 
 	@hashes() { $$1/bin/keyway-sim $(or $(ARGS),--seeds 1..20) --verbose | grep -o '^seed.* hash [0-9a-f]*'; }; \
 	diff <(hashes build) <(hashes build/clang) && echo "gcc and clang agree"
 
-image-arm64: ## cross-build the arm64 image into build/package, and test it under qemu
+image-arm64: ## cross-build the arm64 image into build/package, and test it under qemu; needs micromamba
 	$(call install,$(PACKAGES_BUILD) $(PACKAGES_ARM64))
 	@packaging/arm64/sysroot.sh build/arm64/sysroot $(LIBRARIES_ARM64)
 	@cmake -S . -B build/arm64/build -G Ninja --log-level=NOTICE --toolchain $(CURDIR)/packaging/arm64/toolchain.cmake \
 	  -DCMAKE_SYSROOT=$(CURDIR)/build/arm64/sysroot -DKEYWAY_TESTS=OFF $(CMAKE_ARGS) >/dev/null
 	@cmake --build build/arm64/build --target product --parallel $(JOBS)
 	@packaging/arm64/image.sh build/arm64/sysroot build/arm64/build build/package
-	@tests/arm64/smoke.sh build/package/keyway-image-arm64.tar build/arm64/smoke
+	@tests/arm64/smoke.sh build/package/keyway-image-arm64.tar build/arm64/smoke build/arm64/sysroot
 
 ##@ Measure the speed
 

@@ -16,7 +16,7 @@ in_sysroot() {
   # shellcheck disable=SC2016  # The inner shell expands these variables.
   "$here/emulate.sh" "$root" sh -ec '
     root=$1 && mkdir -p "$root$2" && mount --bind "$2" "$root$2" && shift 2
-    PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8 TMPDIR=/tmp exec chroot "$root" "$@"
+    PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8 TMPDIR=/tmp LD_LIBRARY_PATH=/opt/gcc/runtime exec chroot "$root" "$@"
   ' sh "$root" "$(realpath "$here/../..")" "$@"
 }
 

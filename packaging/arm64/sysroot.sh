@@ -1,12 +1,19 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Extracts the arm64 packages of this machine's Debian release into a directory: sysroot.sh DIRECTORY PACKAGE...
-# Nothing is installed on this machine. The directory also gets the programs that `keywayctl dist build` runs.
+# Nothing is installed on this machine. The directory also gets the programs that `keywayctl dist build` runs, and
+# in /opt/gcc the runtime libraries of GCC 16 from conda-forge, because Debian's are too old.
 set -euo pipefail
 root=$(realpath --canonicalize-missing "$1")
 shift
 packages="$* libc6-dev libstdc++6 python3 binutils bash dash coreutils libc-bin dpkg base-files ca-certificates"
-if [ "$(cat "$root/.packages" 2>/dev/null)" = "$packages" ]; then exit 0; fi
+runtime=(libstdcxx-devel_linux-aarch64=16 libgcc-devel_linux-aarch64=16)
+contents="$packages ${runtime[*]}"
+if [ "$(cat "$root/.packages" 2>/dev/null)" = "$contents" ]; then exit 0; fi
+if ! command -v micromamba >/dev/null; then
+  echo "micromamba is not on the PATH. Install it, and run this again." >&2
+  exit 1
+fi
 if [ -e "$root" ] && [ ! -e "$root/.packages" ]; then
   echo "$root exists, and this script did not create it. Remove it, or choose another directory." >&2
   exit 1
@@ -38,4 +45,11 @@ cat "$root"/usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-cer
 find "$root/usr/lib" -type l -lname '/*' | while read -r link; do
   ln --symbolic --force --no-dereference --relative "$root$(readlink "$link")" "$link"
 done
-echo "$packages" >"$root/.packages"
+
+micromamba create --yes --quiet --no-deps --always-copy --override-channels --channel conda-forge --prefix "$root/opt/gcc" \
+  "${runtime[@]}"
+ln --symbolic --relative "$root"/opt/gcc/lib/gcc/aarch64-conda-linux-gnu/16.* "$root/opt/gcc/runtime"
+# Clang replaces <CFGDIR> with the directory of the file.
+printf '%s\n' '--sysroot=<CFGDIR>/../..' '--gcc-toolchain=<CFGDIR>' '--gcc-triple=aarch64-conda-linux-gnu' \
+  >"$root/opt/gcc/clang.cfg"
+echo "$contents" >"$root/.packages"

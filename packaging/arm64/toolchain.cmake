@@ -1,9 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-# Cross-compiles for arm64 with Debian's g++-aarch64-linux-gnu. The caller sets CMAKE_SYSROOT.
+# Cross-compiles for arm64 with Clang 22 and the C++ library of GCC 16. The caller sets CMAKE_SYSROOT to the result of
+# sysroot.sh. Neither Debian nor conda-forge has GCC 16 as a cross compiler.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
-set(CMAKE_C_COMPILER aarch64-linux-gnu-gcc)
-set(CMAKE_CXX_COMPILER aarch64-linux-gnu-g++)
+set(CMAKE_C_COMPILER clang-22)
+set(CMAKE_CXX_COMPILER clang++-22)
+foreach(language C CXX)
+  set(CMAKE_${language}_COMPILER_TARGET aarch64-linux-gnu)
+  set(CMAKE_${language}_FLAGS_INIT --config=${CMAKE_SYSROOT}/opt/gcc/clang.cfg)
+endforeach()
 set(CMAKE_LIBRARY_ARCHITECTURE aarch64-linux-gnu)
 set(CMAKE_FIND_ROOT_PATH_MODE_PROGRAM NEVER)
 set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Tests the arm64 image under qemu-user: smoke.sh IMAGE DIRECTORY
+# Tests the arm64 image under qemu-user: smoke.sh IMAGE DIRECTORY SYSROOT
 # It checks the CRC instructions, and that three members replicate a write that then survives SIGKILL of all of them.
 # The third member uses RocksDB.
 # DIRECTORY must not exist.
@@ -16,7 +16,8 @@ if [ "$$" != 1 ]; then
     python3 -c 'import json, sys; print(json.load(sys.stdin)[0]["Layers"][0])')
   tar --extract --to-stdout --file="$image" "$layer" | tar --extract --gzip --no-same-owner --directory="$root"
   readelf --file-header "$root/usr/lib/keyway/bin/keywayd" | grep 'Machine:.*AArch64'
-  aarch64-linux-gnu-gcc -O2 -static -I"$source/sdk/include" "$source/tests/arm64/crc32c_check.c" -o "$root/crc32c_check"
+  clang-22 --target=aarch64-linux-gnu --config="$(realpath "$3")/opt/gcc/clang.cfg" -O2 -static \
+    -I"$source/sdk/include" "$source/tests/arm64/crc32c_check.c" -o "$root/crc32c_check"
   "$source/packaging/arm64/emulate.sh" "$root" "$0" "$@"
   echo "The arm64 image passed the smoke test."
   exit
