@@ -57,10 +57,10 @@ target_compile_options(keyway_options INTERFACE -Wall -Wextra -Wno-missing-field
 target_compile_options(keyway_options INTERFACE $<$<COMPILE_LANGUAGE:CXX>:-Wno-cpp>)
 if(KEYWAY_SANITIZE STREQUAL "address")
   target_compile_options(keyway_options INTERFACE -fsanitize=address,undefined -fno-sanitize-recover=undefined
-    # With these gcc 12 takes no function's address for a constant, and tables of functions are checked at compile time.
+    # With these gcc takes no function's address for a constant, and tables of functions are checked at compile time.
     -fno-sanitize=null,nonnull-attribute,returns-nonnull-attribute
     -fno-omit-frame-pointer
-    $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)  # gcc 12 warns of Abseil's inlined vector there.
+    $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)  # gcc has false alarms in instrumented code.
   target_link_options(keyway_options INTERFACE -fsanitize=address,undefined)
   # The sources test the macro that gcc defines.
   target_compile_definitions(keyway_options INTERFACE $<$<CXX_COMPILER_ID:Clang>:__SANITIZE_ADDRESS__=1>)

@@ -73,8 +73,9 @@ file(CREATE_LINK ${CMAKE_SOURCE_DIR}/packaging/dist ${CMAKE_BINARY_DIR}/share/ke
 set(licenses ${CMAKE_BINARY_DIR}/share/keyway/licenses)
 file(REMOVE_RECURSE ${licenses})
 configure_file(${CMAKE_SOURCE_DIR}/LICENSE ${licenses}/keyway COPYONLY)
-if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-  configure_file(${CMAKE_SOURCE_DIR}/packaging/gcc-runtime-license.txt ${licenses}/gcc_${CMAKE_CXX_COMPILER_VERSION} COPYONLY)
+# Clang uses GCC's runtime libraries too, and their directory names the version.
+if(CMAKE_CXX_IMPLICIT_LINK_DIRECTORIES MATCHES "/gcc/[^/;]+/([0-9.]+)")
+  configure_file(${CMAKE_SOURCE_DIR}/packaging/gcc-runtime-license.txt ${licenses}/gcc_${CMAKE_MATCH_1} COPYONLY)
 endif()
 foreach(package libcli11-dev libtomlplusplus-dev nlohmann-json3-dev)
   if(EXISTS /usr/share/doc/${package}/copyright)
