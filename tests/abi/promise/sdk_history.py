@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Keeps the SDK of each released ABI, without a copy of any file that sdk/ still has.
+"""Keeps the SDK of each supported release of the ABI, without a copy of any file that sdk/ still has.
 
 history/RELEASE.txt lists the files of a release by hash. history/files.tar.xz has those that differ from today's.
 
@@ -79,8 +79,7 @@ def write_archive(members: dict[str, bytes], path: Path = ARCHIVE) -> None:
 
 
 def list_releases() -> list[str]:
-    """Returns the numbered releases. The headers of commit 3d2d571 precede them, and have their own tests."""
-    return sorted(path.stem for path in HISTORY.glob("*.*.txt"))
+    return sorted(path.stem for path in HISTORY.glob("*.txt"))
 
 
 def read_manifest(release: str) -> list[ReleasedFile]:
@@ -89,7 +88,7 @@ def read_manifest(release: str) -> list[ReleasedFile]:
 
 def list_changed() -> list[ReleasedFile]:
     """Returns the files of all releases that sdk/ no longer has."""
-    files = {file for path in HISTORY.glob("*.txt") for file in read_manifest(path.stem)}
+    files = {file for release in list_releases() for file in read_manifest(release)}
     return sorted(file for file in files if not file.is_current())
 
 

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Plugins that were built with the SDK of each release of the ABI run in today's node. The promise:
-docs/extend/abi-stability.md."""
+"""Plugins that were built with a released SDK (tests/abi/history) run in today's node, and pass today's validator.
+The promise: docs/extend/abi-stability.md."""
 
 import hashlib
+import json
 import os
 import re
 import shutil
@@ -18,10 +19,12 @@ from harness.busy_machine import LOW_PRIORITY
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
 from harness.compiler_cache import LAUNCHER, make_cache_variables
+from harness.ctl import run_keywayctl
 from harness.oidc_users import DENIED, outcome
 
 SDK = paths.ROOT / "sdk"
 RELEASES = sdk_history.list_releases()
+LONG_TESTS = ["KvStoreScale.*", "KvStorePowerCut.NeverSplits*", "KvStorePowerCut.KeepsSyncedWrites*", "KvStoreDamage.*"]
 COMPILERS = {".c": ["cc", "-std=gnu11"], ".cc": ["c++", "-std=c++20"]}
 
 
@@ -55,6 +58,14 @@ def stop(node):
     assert "broke the contract" not in node.log()
 
 
+def validate(library, *flags):
+    """Leaves out the tests that measure an engine with much data."""
+    run_keywayctl("plugin", "check", library)
+    done = run_keywayctl("plugin", "test", library, "--json", "--seed=1", *flags, *(f"--skip={test}" for test in LONG_TESTS))
+    verdicts = {test["verdict"] for test in json.loads(done.stdout)["tests"]}
+    assert verdicts - {"skipped"} == {"passed"}, done.stdout
+
+
 def test_there_is_a_release():
     assert RELEASES
 
@@ -86,13 +97,13 @@ def test_an_old_engine_runs(make_cluster, part, build, example):
 
     assert node.client.get(b"key-99").kvs[0].value == b"value"
     stop(node)
+    validate(node.storage)
 
 
-@pytest.mark.parametrize("part", RELEASES[RELEASES.index("1.4") :], indirect=True)  # 1.4 added admission.
 def test_an_old_admission_plugin_runs_before_a_policy(make_cluster, part, build):
-    source = part("examples") / "admission-json" / "plugin.cc"
+    library = build(part("examples") / "admission-json" / "plugin.cc")
     with webhook.Service(lambda asked: asked["accesses"][0]["key"] != "denied") as service:
-        old = ["[[admission]]", f'plugin = "{build(source)}"', 'prefix = ""']
+        old = ["[[admission]]", f'plugin = "{library}"', 'prefix = ""']
         node = make_cluster(1, observers=[*service.make_section("admission", timeout="5s"), *old]).one
 
         assert outcome(node.client.put, b"key", b"{") == "values under  must be valid JSON"
@@ -100,6 +111,7 @@ def test_an_old_admission_plugin_runs_before_a_policy(make_cluster, part, build)
         assert outcome(node.client.put, b"key", b"{}") == "OK"
         assert outcome(node.client.put, b"denied", b"{}") == DENIED
         stop(node)
+    validate(library)
 
 
 def test_an_old_api_for_another_protocol_runs(make_cluster, part, build):
@@ -113,6 +125,7 @@ def test_an_old_api_for_another_protocol_runs(make_cluster, part, build):
 
     assert node.client.get(b"a").kvs[0].value == b"1"
     stop(node)
+    validate(library, f"--option=listen=127.0.0.1:{port}")
 
 
 def enable_auth(client):
@@ -141,9 +154,7 @@ def test_an_old_authenticator_works_in_a_chain_and_passes_its_tests(make_cluster
     put_as(node, node.client.Auth.Authenticate(rpc.AuthenticateRequest(name="ada", password="secret")).token)
 
     stop(node)
-    command = [paths.KEYWAYCTL, "plugin", "test", library, f"--option=file={tokens}", "--token=secret-of-root"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
-    assert done.returncode == 0, done.stdout + done.stderr
+    validate(library, f"--option=file={tokens}", "--token=secret-of-root")
 
 
 def test_an_old_log_transport_authenticator_and_metrics_run(make_cluster, part, build):
@@ -169,6 +180,9 @@ def test_an_old_log_transport_authenticator_and_metrics_run(make_cluster, part, 
         assert len(page.read().splitlines()) > 20
     for node in (other, one):
         stop(node)
+    validate(made.pop("auth"), f"--option=file={tokens}", "--token=secret-of-root")
+    for library in made.values():
+        validate(library)
 
 
 @pytest.mark.skipif(shutil.which("cargo") is None, reason="no cargo; install the package cargo")
@@ -191,3 +205,4 @@ def test_an_old_plugin_in_rust_runs(make_cluster, part, tmp_path):
     put_as(node, "secret")
 
     stop(node)
+    validate(library, f"--option=file={tmp_path}/keys", "--token=secret")

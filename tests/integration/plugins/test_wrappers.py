@@ -78,9 +78,8 @@ def test_a_stack_of_two_wrappers_and_encryption_works_in_the_node_and_offline(
 
 @pytest.mark.parametrize("release", sdk_history.list_releases())
 def test_a_volatile_engine_of_an_earlier_release_can_be_wrapped(make_cluster, wrapper, tmp_path, release):
-    headers = sdk_history.check_out(release, tmp_path / "sdk") / "include"
-    source = sdk_history.check_out("1.0", tmp_path / "first") / "examples/storage-memory/memory.c"
-    engine = compile_c(source, tmp_path / "memory.so", headers)
+    sdk = sdk_history.check_out(release, tmp_path / "sdk")
+    engine = compile_c(sdk / "examples/storage-memory/memory.c", tmp_path / "memory.so", sdk / "include")
     tests = ["--only=Plugin.*", "--only=KvStore.BeginsEmptyWhenItIsVolatile"]
     assert "4 passed, 0 failed, 0 skipped" in ctl("plugin", "test", wrapper, "--inner", engine, *tests)
     stack = ["[storage.wrapper]", f'plugin = "{wrapper}"']
