@@ -22,7 +22,7 @@ IN_CI := $(if $(CI),ON,OFF)
 REQUIRE_ALL := $(IN_CI)
 
 # The packages of Debian 12 and 13. docs/start/install.md lists the same libraries for other systems.
-# Debian's g++ and cmake are too old for Keyway. They build earlier releases, and plugins in the tests of the SDK.
+# Debian's g++ and cmake are too old for Keyway. They build plugins in the tests of the SDK.
 PACKAGES_BUILD := cmake ninja-build g++ pkgconf ccache git \
 	libabsl-dev libtomlplusplus-dev libcli11-dev libgtest-dev libgmock-dev \
 	liblmdb-dev librocksdb-dev libnghttp2-dev libssl-dev libcrypt-dev zlib1g-dev \
@@ -33,8 +33,7 @@ PACKAGES_TEST := python3-venv ca-certificates abigail-tools libsqlite3-dev lible
 	util-linux iproute2 curl xz-utils zstd binutils e2fsprogs
 # The tests of the Helm chart run real pods. Debian's containerd would replace the one of Docker's repository.
 PACKAGES_PODS = containernetworking-plugins $(if $(shell command -v containerd),,containerd runc)
-# The upgrade tests build release 0.1, which uses yaml-cpp.
-PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) $(PACKAGES_PODS) libyaml-cpp-dev $(if $(shell command -v chromium),,chromium)
+PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) $(PACKAGES_PODS) $(if $(shell command -v chromium),,chromium)
 PACKAGES_ARM64 = $(PACKAGES_CLANG) binutils-aarch64-linux-gnu qemu-user-static python3 binutils util-linux iproute2 curl
 # The arm64 libraries of the image, which has no gRPC.
 LIBRARIES_ARM64 = $(filter-out libgrpc++-dev libgtest-dev libgmock-dev,$(filter %-dev,$(PACKAGES_BUILD)))

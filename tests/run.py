@@ -131,7 +131,7 @@ def run_pytest(variant, tier, arguments, report):
 
 
 def start_preparing(tier):
-    """Builds the peers and the earlier releases with the CPU time that other work leaves."""
+    """Builds the peers and the latest release with the CPU time that other work leaves."""
     command = ["nice", "-n", "19", sys.executable, "-m", "runner.prepare", tier]
     return subprocess.Popen(command, cwd=paths.ROOT / "tests", stdin=subprocess.DEVNULL)
 

@@ -1,42 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Builds earlier releases from the git history, for tests that run them beside today's."""
+"""Builds the latest release from the git history, for tests that run it beside today's build."""
 
 import fcntl
 import os
 import pathlib
-import shlex
 import shutil
 import subprocess
 
 from harness import paths, peers
 
-RELEASE_0_1 = "9c961b27"
-RELEASE_0_2 = "eeb56e48"
-RELEASE_BEFORE_SETTINGS = "e07b48b4"  # The last commit with cluster version 3.
-RELEASE_BEFORE_SITES = "197847b6"  # The last commit with cluster version 4.
-RELEASE_0_4 = "9f5abc10"
-RELEASE_0_5 = "28071d33"
-RELEASE_0_6 = "59b1e70e"
-RELEASE_0_7 = "bc06a486"
-UPGRADED_IN_CI = RELEASE_0_7
-LATEST_RELEASE = RELEASE_0_7  # CI lints what has changed since.
-CLUSTER_VERSIONS = {
-    RELEASE_0_1: 1,
-    RELEASE_0_2: 2,
-    RELEASE_BEFORE_SETTINGS: 3,
-    RELEASE_BEFORE_SITES: 4,
-    RELEASE_0_4: 5,
-    RELEASE_0_5: 6,
-    RELEASE_0_6: 7,
-    RELEASE_0_7: 7,
-}
-TARGETS = ["node", "auth-password", "auth-mtls", "keyway-etcd"]
-# CI builds only the server and the plugins that a test node loads. The tests use today's keywayctl.
-SERVER_TARGETS = [
+LATEST_RELEASE = "30d4ab45"  # Release 0.8. CI upgrades from it, and lints what has changed since.
+LATEST_RELEASE_CLUSTER_VERSION = 8
+# The server and the plugins that a test node loads. The tests use today's keywayctl.
+TARGETS = [
     "keywayd",
     "api-etcd",
     "auth-password",
     "check-host",
+    "flight-recorder",
     "log-segmented",
     "metrics-prometheus",
     "rate-limit",
@@ -45,84 +26,50 @@ SERVER_TARGETS = [
 ]
 
 
-def list_tested_releases() -> list[str]:
-    """Returns the releases that upgrade tests start from.
+def build_latest_release() -> pathlib.Path:
+    """Returns a folder with bin/ and lib/ of the latest release. The build is cached under build/releases.
 
-    Each one takes minutes to build. So two of them count only if KEYWAY_RELEASE_<COMMIT> names a build, or if
-    KEYWAY_ALL_RELEASES=1 asks for them.
+    KEYWAY_RELEASE_<COMMIT> names a build that is ready, such as KEYWAY_RELEASE_30D4AB45=/opt/keyway-0.8.
     """
-    optional = [
-        release
-        for release in (RELEASE_0_2, RELEASE_BEFORE_SITES)
-        if os.environ.get(f"KEYWAY_RELEASE_{release.upper()}") or os.environ.get("KEYWAY_ALL_RELEASES")
-    ]
-    return [
-        RELEASE_0_7,
-        RELEASE_0_6,
-        RELEASE_0_5,
-        RELEASE_0_4,
-        RELEASE_0_1,
-        RELEASE_BEFORE_SETTINGS,
-        *optional,
-    ]
-
-
-def build_release(commit: str = RELEASE_0_1, *more_targets: str) -> pathlib.Path:
-    """Returns a folder with bin/ and lib/ of that commit. The build is cached under build/releases.
-
-    KEYWAY_RELEASE_<COMMIT> names a build that is ready, such as KEYWAY_RELEASE_9C961B27=/opt/keyway-0.1.
-    """
-    if ready := os.environ.get(f"KEYWAY_RELEASE_{commit.upper()}"):
+    if ready := os.environ.get(f"KEYWAY_RELEASE_{LATEST_RELEASE.upper()}"):
         return pathlib.Path(ready)
-    folder = paths.ROOT / "build" / "releases" / commit
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    with folder.with_suffix(".lock").open("w") as lock:
+    source = (paths.ROOT / "build" / "releases" / LATEST_RELEASE).resolve()
+    source.parent.mkdir(parents=True, exist_ok=True)
+    with source.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # Tests run in parallel.
-        if not (folder / "done").exists():
-            peers.require_unprepared_run(f"release {commit}")
-            shutil.rmtree(folder, ignore_errors=True)
-            _extract(commit, folder / "source")
-            # From release 0.5 on, only paths inside the source folder stay out of ccache's keys.
-            (folder / "build").symlink_to("source/build")
-            _compile(folder / "source", (folder / "build").resolve(), _list_targets(commit))
-            (folder / "done").touch()
-        if more_targets:
-            _compile(folder / "source", (folder / "build").resolve(), list(more_targets))
-    return folder / "build"
+        if not (source / "done").exists():
+            peers.require_unprepared_run(f"release {LATEST_RELEASE}")
+            shutil.rmtree(source, ignore_errors=True)
+            _extract(source)
+            _compile(source)
+            (source / "done").touch()
+    return source / "build"
 
 
-def _list_targets(commit: str) -> list[str]:
-    if CLUSTER_VERSIONS[commit] < CLUSTER_VERSIONS[RELEASE_0_4]:
-        return TARGETS
-    return SERVER_TARGETS if commit == RELEASE_0_4 else [*SERVER_TARGETS, "flight-recorder"]
-
-
-def _extract(commit: str, source: pathlib.Path) -> None:
+def _extract(source: pathlib.Path) -> None:
     if shutil.which("git") is None:
         raise peers.Unavailable("git is not installed")
-    archive = subprocess.run(["git", "archive", commit], cwd=paths.ROOT, capture_output=True, check=False)
+    command = ["git", "archive", LATEST_RELEASE]
+    archive = subprocess.run(command, cwd=paths.ROOT, capture_output=True, check=False)
     if archive.returncode != 0:
-        raise peers.Unavailable(f"the git history lacks {commit}: {archive.stderr.decode().strip()}")
+        raise peers.Unavailable(f"the git history lacks {LATEST_RELEASE}: {archive.stderr.decode().strip()}")
     source.mkdir(parents=True)
     subprocess.run(["tar", "-x", "-C", str(source)], input=archive.stdout, check=True)
 
 
-def _compile(source: pathlib.Path, build: pathlib.Path, targets: list[str]) -> None:
-    configure = ["cmake", "-S", str(source), "-B", str(build), "-G", "Ninja"]
-    configure += ["-DKEYWAY_TESTS=OFF", "-DKEYWAY_WERROR=OFF", "-DCMAKE_BUILD_TYPE=Quick"]
-    # These commits were released with Debian's compiler, so the tests run them as their users do.
-    if pathlib.Path("/usr/bin/g++").exists():
-        configure += ["-DCMAKE_C_COMPILER=/usr/bin/gcc", "-DCMAKE_CXX_COMPILER=/usr/bin/g++"]
-    # The path stays out of the objects and of ccache's keys, so that all clones on a machine share one cache.
-    flags = f"-Og -DNDEBUG {shlex.quote(f'-fmacro-prefix-map={source}/=')}"
-    environment = {**os.environ, "CCACHE_BASEDIR": str(source.parent), "CCACHE_NOHASHDIR": "1"}
-    configure += [f"-DCMAKE_{language}_FLAGS_QUICK={flags}" for language in ("C", "CXX")]
+def _compile(source: pathlib.Path) -> None:
+    # The build directory is inside the source folder, because only those paths stay out of ccache's keys.
+    build = str(source / "build")
+    configure = ["cmake", "-S", str(source), "-B", build, "-G", "Ninja", "-DKEYWAY_TESTS=OFF"]
+    # A build type of its own turns off the release's optimization levels. GCC compiles fastest with -Og.
+    configure += ["-DCMAKE_BUILD_TYPE=Quick"]
+    configure += [f"-DCMAKE_{language}_FLAGS_QUICK=-Og -DNDEBUG" for language in ("C", "CXX")]
     jobs = str(len(os.sched_getaffinity(0)))
     # Other tests run meanwhile, and their nodes must not miss heartbeats.
-    compile_targets = ["nice", "cmake", "--build", str(build), "-j", jobs, "--target", *targets]
+    compile_targets = ["nice", "cmake", "--build", build, "-j", jobs, "--target", *TARGETS]
     for command in (configure, compile_targets):
         done = subprocess.run(
-            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, env=environment
+            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
         )
         if done.returncode != 0:
             raise RuntimeError(f"{' '.join(command)} failed:\n{done.stdout[-4000:]}")

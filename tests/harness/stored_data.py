@@ -57,7 +57,7 @@ token = "stored-data"
 [raft]
 heartbeat_interval = "50ms"
 election_timeout = "500ms"
-log_entries_kept = 20
+log_entries_kept = {self.cluster.options.get("log_entries_kept", 20)}
 [storage]
 plugin = "storage-{self.storage}"
 [log]
@@ -71,7 +71,7 @@ listen = ["{self.client_url}"]
 [check]
 level = "full"
 digest_interval = "{self.cluster.options.get("digest_interval", "0s")}"
-{index}{metrics}{backup}"""
+{index}{metrics}{backup}{self.cluster.options.get("sections", "")}"""
 
 
 class StoredCluster(Cluster):

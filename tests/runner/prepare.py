@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Builds or downloads the other projects' programs and the earlier releases that a tier of tests needs."""
+"""Builds or downloads the other projects' programs and the latest release that a tier of tests needs."""
 
 import argparse
 import concurrent.futures
@@ -26,16 +26,15 @@ CI_DOWNLOADS: list[Provider] = [
     *(functools.partial(peers.libcurl, version) for version in peers.OLD_LIBCURLS.values()),
     *(functools.partial(rows.install_client, client) for client in rows.CI_CLIENTS),
 ]
-RELEASE_BUILDS: list[Provider] = [
-    *(peers.java, peers.rust_tour),
-    functools.partial(releases.build_release, releases.RELEASE_0_5, "keywayctl"),
-]
+RELEASE_BUILDS: list[Provider] = [peers.java, peers.rust_tour]
 
 
 def list_queues(tier: str) -> list[list[Provider]]:
-    commits = [releases.UPGRADED_IN_CI] if tier == "ci" else releases.list_tested_releases()
-    earlier: list[Provider] = [functools.partial(releases.build_release, commit) for commit in commits]
-    return [CI_BUILDS, CI_DOWNLOADS, earlier + ([] if tier == "ci" else RELEASE_BUILDS)]
+    return [
+        CI_BUILDS,
+        CI_DOWNLOADS,
+        [releases.build_latest_release, *([] if tier == "ci" else RELEASE_BUILDS)],
+    ]
 
 
 def run_queue(providers: list[Provider]) -> None:
@@ -52,7 +51,7 @@ def main() -> int:
     queues, started = list_queues(parser.parse_args().tier), time.monotonic()
     with concurrent.futures.ThreadPoolExecutor(len(queues)) as pool:
         list(pool.map(run_queue, queues))
-    print(f"Prepared the peers and the earlier releases in {time.monotonic() - started:.0f} s.")
+    print(f"Prepared the peers and the latest release in {time.monotonic() - started:.0f} s.")
     return 0
 
 

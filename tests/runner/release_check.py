@@ -40,7 +40,7 @@ STEPS = (
     *("coverage", "asan", "tsan", "test-newest-libraries", "test-debian13", "image-arm64"),
 )
 STEPS_WITH_MANUAL = ("package", "test-all")  # They ship the manual, or replay its commands.
-FULL_SETTINGS = {f"KEYWAY_{name}": "1" for name in ("TEST_DISK", "ALL_RELEASES", "KUBERNETES", "KUBEADM")}
+FULL_SETTINGS = {f"KEYWAY_{name}": "1" for name in ("TEST_DISK", "KUBERNETES", "KUBEADM")}
 # These variables change what a step checks. The number of jobs and the place of a ready release do not.
 SETTING = re.compile(
     r"SECONDS|SEEDS|TIER|(CMAKE_)?ARGS|PYTEST_ADDOPTS|GTEST_.*|KEYWAY_(?!TEST_JOBS|RELEASE_).*"
@@ -121,7 +121,15 @@ class ReleaseCheck:
     def write_page(self) -> str:
         page, records = self._root / "docs" / "stability.md", self.read_records()
         rows = [
-            ["Step", "Last result", "Shortened", "Product changed since", "Commit", "Minutes", "Last full run"],
+            [
+                "Step",
+                "Last result",
+                "Shortened",
+                "Product changed since",
+                "Commit",
+                "Minutes",
+                "Last full run",
+            ],
             [*["---"] * 5, "---:", "---"],
             *([f"`{step}`", *self._describe_step(step, records.get(step, []))] for step in STEPS),
         ]
@@ -147,7 +155,9 @@ class ReleaseCheck:
             reason = self._explain_skip(step)
             return [f"skipped: {reason}" if reason else "not run", *["-"] * 5]
         *earlier, record = runs
-        result = record.result + (" after a failure" if any(run.result == "failed" for run in earlier) else "")
+        result = record.result + (
+            " after a failure" if any(run.result == "failed" for run in earlier) else ""
+        )
         settings = " ".join(record.settings).replace("|", r"\|")
         return [
             result + (f" (skipped tests: {record.skipped_tests})" if record.skipped_tests else ""),
@@ -217,7 +227,7 @@ def main() -> int:
     options = parser.parse_args()
     if unknown := [step for step in options.steps if step not in STEPS]:
         parser.error(f"unknown step {unknown[0]}. The steps are: {' '.join(STEPS)}")
-    check = ReleaseCheck(paths.ROOT, releases.UPGRADED_IN_CI)
+    check = ReleaseCheck(paths.ROOT, releases.LATEST_RELEASE)
     if options.report:
         print(check.write_page())
         return 0

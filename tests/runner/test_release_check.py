@@ -237,7 +237,7 @@ def test_an_interrupted_step_is_open_and_keeps_its_earlier_result(check, monkeyp
 
 
 def test_settings_are_the_differences_from_a_full_run():
-    harmless = {"HOME": "/home", "ARGS": "", "KEYWAY_TEST_DISK": "1", "KEYWAY_RELEASE_28071D33": "/opt/old"}
+    harmless = {"HOME": "/home", "ARGS": "", "KEYWAY_TEST_DISK": "1", "KEYWAY_RELEASE_30D4AB45": "/opt/old"}
     changed = {"KEYWAY_KUBEADM": "", "KEYWAY_BUILD": "/opt/new"}
     assert list_settings(harmless | changed) == ["KEYWAY_BUILD=PATH", "KEYWAY_KUBEADM="]
 

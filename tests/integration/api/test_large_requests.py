@@ -16,9 +16,8 @@ from harness.cluster import EtcdNode, outrun, wait_settled, wait_until
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.ctl import ctl
 from harness.migration import start_migration
-from harness.releases import RELEASE_0_4, build_release
 from harness.rewind import run_ctl as run_node_ctl
-from harness.versions import read_settings, run_ctl
+from harness.versions import run_ctl
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -156,39 +155,6 @@ def test_large_writes_wait_for_the_finalization(make_cluster):
     c.start()
     wait_until("the finalization", lambda: all("upgrade_finalized" in node.log() for node in (a, b, c)))
     b.client.put(b"k", make_value(4))
-
-
-@pytest.mark.slow
-def test_a_member_of_release_0_4_gets_no_large_entry_and_no_large_setting(make_cluster, need):
-    old = need(lambda: build_release(RELEASE_0_4)) / "bin" / "keywayd"
-    cluster = make_cluster(3, program=old, storage="lmdb", transport="tcp", tls="0", encryption="0")
-    a, b, c = cluster
-    raise_limit = ("settings", "set", "limits.request_bytes_max", "10MiB")
-
-    def upgrade(node):
-        assert node.stop() == 0
-        node.program = None
-        node.start()
-
-    wait_until("version 5", lambda: "Cluster version 5." in run_ctl(a.endpoint, "cluster", "version"))
-    cluster.options["limits"] = make_limit(10)
-    for node in (a, b):
-        upgrade(node)
-    for node in (a, b):
-        assert NEEDS_VERSION in read_refusal(node.client.put, b"k", make_value(4))
-        assert NEEDS_VERSION in run_ctl(node.endpoint, *raise_limit, code=1)
-    assert read_settings(a.endpoint) == {}
-    run_ctl(a.endpoint, "settings", "set", "limits.request_bytes_max", "3MiB")
-    a.client.put(b"k", make_value(3))
-    cluster.hashes_agree()
-
-    upgrade(c)
-    wait_until("all reports", lambda: "It waits for" not in run_ctl(a.endpoint, "cluster", "version"))
-    run_ctl(a.endpoint, "cluster", "finalize")
-    run_ctl(a.endpoint, *raise_limit)
-    value = make_value(10)
-    wait_until("the API follows the setting", lambda: c.client.put(b"k", value))
-    assert read_value(a, b"k") == value
 
 
 def test_the_smallest_engine_of_a_cluster_limits_its_requests(make_cluster, tmp_path):

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The cluster version and the identity of a build. test_rolling_upgrade.py adds members of earlier releases."""
+"""The cluster version and the identity of a build. test_rolling_upgrade.py adds members of the latest release."""
 
 import re
 import subprocess

@@ -11,7 +11,7 @@ import pytest
 from harness.client import rpc
 from harness.cluster import Cluster, KeywayNode, add_member, outrun, wait_until
 from harness.ctl import ctl_at
-from harness.releases import CLUSTER_VERSIONS, build_release, list_tested_releases
+from harness.releases import build_latest_release
 
 pytestmark = pytest.mark.slow
 
@@ -79,22 +79,18 @@ def test_a_reload_and_a_setting_switch_compression_and_snapshots_shrink(
     assert before > 20 * len(VALUE) and after < before / 2
 
 
-# Release 0.5, which has cluster version 6, is the first that reads compressed traffic.
-@pytest.mark.parametrize("release", [each for each in list_tested_releases() if CLUSTER_VERSIONS[each] < 6])
-def test_a_member_of_an_earlier_release_gets_uncompressed_traffic(
-    make_cluster: Callable[..., Cluster], need: Callable[..., Any], release: str
+def test_compression_works_in_both_directions_with_the_latest_release(
+    make_cluster: Callable[..., Cluster], need: Callable[..., Any]
 ) -> None:
-    program = need(lambda: build_release(release)) / "bin" / "keywayd"
-    cluster = make_cluster(3, of="keyway", program=program, storage="lmdb", transport="tcp")
-    a, b, old = cluster
-    for node in (a, b):
-        assert node.stop() == 0
-        node.program, node.transport_options = None, ZSTD
-        node.start()
+    program = need(build_latest_release) / "bin" / "keywayd"
+    cluster = make_cluster(
+        2, of="keyway", start=False, storage="lmdb", transport="tcp", transport_options=ZSTD
+    )
+    new, old = cluster
+    old.program = program
+    cluster.start()
 
-    wait_for_compression(a, b, is_on=True)
-    wait_for_compression(a, old, is_on=False)
-    wait_until("a write through the old member", lambda: old.client.put(b"other", VALUE))
+    wait_for_compression(new, old, is_on=True)
+    wait_for_compression(old, new, is_on=True)
 
     cluster.hashes_agree()
-    assert re.search(rf"peer_connected peer={cluster.member_id(old):x} .* compression=unsupported", a.log())

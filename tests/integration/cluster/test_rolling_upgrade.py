@@ -1,55 +1,37 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Upgrades from earlier releases, which are built from the git history, with real processes."""
+"""Upgrades from the latest release, which is built from the git history, with real processes."""
 
 import contextlib
 import itertools
 import json
-import subprocess
 import threading
 
 import pytest
 
 from harness import paths
 from harness.auth import refusal
-from harness.auto import add_auto_nodes, wait_for_log, wait_for_voters
 from harness.client import Client, grpc, rpc
 from harness.cluster import add_member, outrun, wait_until
-from harness.releases import (
-    CLUSTER_VERSIONS,
-    RELEASE_0_1,
-    RELEASE_0_2,
-    RELEASE_BEFORE_SETTINGS,
-    build_release,
-    list_tested_releases,
-)
+from harness.releases import LATEST_RELEASE_CLUSTER_VERSION as OLD_VERSION
+from harness.releases import build_latest_release
 from harness.versions import NEWEST_VERSION, read_versions, run_ctl
 from harness.watcher import Watcher
 
 pytestmark = pytest.mark.slow
 
 SET_QUOTA = ("settings", "set", "limits.quota_bytes", "8GiB")
-VERSION_5_COMMANDS = (
+RULE_COMMANDS = (
+    SET_QUOTA,
+    ("settings", "set", "limits.request_bytes_max", "10MiB"),
     ("quota", "set", "/tenant/", "--keys", "10"),
     ("limit", "set", "--prefix", "/tenant/", "--requests", "10"),
 )
-ALLOW_LARGE_REQUESTS = ("settings", "set", "limits.request_bytes_max", "10MiB")
-LARGE_VALUE = b"v" * (5 << 20)  # Releases before cluster version 6 cannot replicate it.
-CLOSE_PREFIX = ("prefix", "close", "/moved/")
-
-
-@pytest.fixture(params=list_tested_releases())
-def release(request):
-    return request.param
+LARGE_VALUE = b"v" * (5 << 20)
 
 
 @pytest.fixture
-def old_version(release):
-    return CLUSTER_VERSIONS[release]
-
-
-@pytest.fixture
-def old(need, release):
-    return need(lambda: build_release(release)) / "bin" / "keywayd"
+def old(need):
+    return need(build_latest_release) / "bin" / "keywayd"
 
 
 @pytest.fixture
@@ -60,34 +42,35 @@ def make_old_cluster(make_cluster, old):
     )
 
 
-class Writer:
-    """Puts new keys through each member in turn, and remembers the revisions that were acknowledged."""
+class Writers:
+    """Puts new keys through all members at once, and remembers the revisions that were acknowledged."""
 
     def __init__(self, cluster):
-        self.acknowledged = {}
-        self._clients = [Client(node.endpoint, cluster.client_files) for node in cluster]
+        self.acknowledged = {node: {} for node in cluster}
         self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._run, daemon=True)
-        self._thread.start()
+        self._threads = [threading.Thread(target=self._run, args=[node], daemon=True) for node in cluster]
+        for thread in self._threads:
+            thread.start()
 
-    def _run(self):
-        for number, client in enumerate(itertools.cycle(self._clients)):
-            key = b"k%06d" % number
-            # While a member restarts, a write may fail, and may or may not be applied.
-            with contextlib.suppress(grpc.RpcError):
-                self.acknowledged[key] = client.put(key, key, timeout=2).header.revision
-            if self._ended.wait(0.002):
-                return
+    def _run(self, node):
+        with Client(node.endpoint, node.cluster.client_files) as client:
+            for number in itertools.count():
+                key = b"k/%s/%06d" % (node.name.encode(), number)
+                # While a member restarts, a write may fail, and may or may not be applied.
+                with contextlib.suppress(grpc.RpcError):
+                    self.acknowledged[node][key] = client.put(key, key, timeout=2).header.revision
+                if self._ended.wait(0.005):
+                    return
 
     def wait_for_progress(self):
-        count = len(self.acknowledged)
-        wait_until("more writes", lambda: len(self.acknowledged) >= count + 30)
+        """Waits until every member has acknowledged more writes."""
+        goals = {node: len(keys) + 20 for node, keys in self.acknowledged.items()}
+        wait_until("more writes", lambda: all(len(self.acknowledged[node]) >= goals[node] for node in goals))
 
     def stop(self):
         self._ended.set()
-        self._thread.join()
-        for client in self._clients:
-            client.close()
+        for thread in self._threads:
+            thread.join()
 
 
 def restart(node, program):
@@ -105,83 +88,57 @@ def wait_for_quota(node):
     wait_until("the quota", lambda: node.metric("etcd_server_quota_backend_bytes") == 8 << 30)
 
 
-def allow_large_requests_in_file(node):
-    """The old release would refuse this option, so the node cannot be rolled back."""
-    plain = node.config
-    node.config = lambda: plain() + '[limits]\nrequest_bytes_max = "10MiB"\n'
-
-
-def check_large_requests_are_refused(node, old_version):
-    if old_version >= 6:
-        return
-    refused = "large-requests needs cluster version 6"
-    setting_refused = refused if old_version >= 4 else "cluster-settings needs cluster version 4"
-    assert setting_refused in run_ctl(node.endpoint, *ALLOW_LARGE_REQUESTS, code=1)
-    assert refused in refusal(node.client.put, b"large", LARGE_VALUE)
-
-
-def check_closing_is_refused(node, old_version):
-    refused = f"closed-prefixes needs cluster version 8, but the cluster is at version {old_version}"
-    assert refused in run_ctl(node.endpoint, *CLOSE_PREFIX, code=1)
-    node.client.put(b"/moved/key", b"still open")
+def try_closed_lease(node, lease):
+    """Closes the only key of a new lease, and then attaches an open key. Cluster version 9 refuses that."""
+    node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=lease, TTL=3600))
+    node.client.KV.Put(rpc.PutRequest(key=b"/moved%d/key" % lease, lease=lease))
+    run_ctl(node.endpoint, "prefix", "close", f"/moved{lease}/")
+    node.client.KV.Put(rpc.PutRequest(key=b"/open%d" % lease, lease=lease))
 
 
 @contextlib.contextmanager
 def check_writes_and_events(cluster):
     """Runs a writer and a watch on each member. In the end, no acknowledged write and no event may be missing."""
-    writer = Writer(cluster)
+    writers = Writers(cluster)
     watchers = [Watcher(node, b"k") for node in cluster]
     try:
-        yield writer
-        writer.stop()
+        yield writers
+        writers.stop()
 
         stored = sorted((pair.mod_revision, pair.key) for pair in cluster.nodes["a"].client.prefix(b"k"))
-        assert {(revision, key) for key, revision in writer.acknowledged.items()} <= set(stored)
+        for keys in writers.acknowledged.values():
+            assert {(revision, key) for key, revision in keys.items()} <= set(stored)
         wait_until("all events", lambda: all(len(watcher.seen) >= len(stored) for watcher in watchers))
         for watcher in watchers:
             assert watcher.seen == stored
     finally:
-        writer.stop()
+        writers.stop()
         for watcher in watchers:
             watcher.stop()
 
 
-def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cluster, old, old_version):
-    cluster = make_old_cluster(3, snapshot_entries=10, check_options=['digest_interval = "1s"'])
+def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cluster, old):
+    cluster = make_old_cluster(3, snapshot_entries=10, check_options=['digest_interval = "200ms"'])
     a, b, c = cluster
-    if old_version == 1:
-        assert "Keyway 0.1" in run_ctl(cluster.endpoints, "cluster", "version", code=1)
-    else:
-        wait_for_state(cluster, f"Cluster version {old_version}. No upgrade is pending.")
-    allow_large_requests_in_file(a)
-    with check_writes_and_events(cluster) as writer:
+    wait_for_state(cluster, f"Cluster version {OLD_VERSION}. No upgrade is pending.")
+    with check_writes_and_events(cluster) as writers:
         for node in (a, b):
-            writer.wait_for_progress()
+            writers.wait_for_progress()
             restart(node, paths.KEYWAYD)
         wait_for_state(cluster, "It waits for: c (older release).")
         error = run_ctl(cluster.endpoints, "cluster", "finalize", code=1)
-        assert f"member c supports only cluster version {old_version}" in error
-        check_large_requests_are_refused(a, old_version)
-        check_closing_is_refused(a, old_version)
-        writer.wait_for_progress()
+        assert f"member c supports only cluster version {OLD_VERSION}" in error
+        try_closed_lease(a, 1)  # Both releases must apply this in the old way.
+        writers.wait_for_progress()
         restart(c, paths.KEYWAYD)
         wait_for_state(cluster, "The leader finalizes it in 2")
-        if old_version < 4:
-            assert "cluster-settings needs cluster version 4" in run_ctl(c.endpoint, *SET_QUOTA, code=1)
-        for command in VERSION_5_COMMANDS:
-            if old_version < 5:
-                assert "needs cluster version 5" in run_ctl(c.endpoint, *command, code=1)
-            else:  # The member that is rolled back must read these rules.
-                run_ctl(c.endpoint, *command)
-        check_large_requests_are_refused(a, old_version)
-        check_closing_is_refused(c, old_version)
-        if old_version >= 6:  # The member that is rolled back must read these settings and this value.
-            for command in (SET_QUOTA, ALLOW_LARGE_REQUESTS):
-                run_ctl(c.endpoint, *command)
-            wait_until("a large write", lambda: a.client.put(b"large before", LARGE_VALUE))
+        # The members that are rolled back must read these rules and this value.
+        for command in RULE_COMMANDS:
+            run_ctl(c.endpoint, *command)
+        wait_until("a large write", lambda: a.client.put(b"large", LARGE_VALUE))
 
         # The old release opens what the new one wrote, and installs a snapshot that a new leader sends.
-        writer.wait_for_progress()
+        writers.wait_for_progress()
         assert b.stop() == 0
         wait_for_state(cluster, "b (unreachable)")
         outrun(a, c)
@@ -191,22 +148,27 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         wait_for_state(cluster, "It waits for: b (older release).")
         assert "member b supports only" in run_ctl(a.endpoint, "cluster", "finalize", code=1)
 
-        # It can lead the upgraded members too.
+        # It can lead the upgraded members too, and they can follow it back.
         cluster.move_leader(b)
-        writer.wait_for_progress()
+        for node in (a, c):
+            writers.wait_for_progress()
+            restart(node, old)
+        wait_for_state(cluster, f"Cluster version {OLD_VERSION}. No upgrade is pending.")
+        for node in cluster:
+            wait_for_quota(node)
+            assert node.client.get(b"large").kvs[0].value == LARGE_VALUE
 
-        restart(b, paths.KEYWAYD)
+        for node in cluster:
+            writers.wait_for_progress()
+            restart(node, paths.KEYWAYD)
         wait_for_state(cluster, "The leader finalizes it in")
         follower = cluster.followers()[0]
         assert (
             run_ctl(follower.endpoint, "cluster", "finalize")
             == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n"
         )
-        for command in (SET_QUOTA, *VERSION_5_COMMANDS, ALLOW_LARGE_REQUESTS, CLOSE_PREFIX):
-            run_ctl(follower.endpoint, *command)
-        a.client.revision()  # After a linearizable read, this member has applied the new cluster version.
-        a.client.put(b"large", LARGE_VALUE)
-        writer.wait_for_progress()
+        assert "prefix is closed" in refusal(try_closed_lease, follower, 2)
+        writers.wait_for_progress()
     cluster.hashes_agree()
     for node in cluster:
         assert read_versions(node.endpoint)["cluster_version"] == NEWEST_VERSION
@@ -216,17 +178,13 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
     assert c.stop() == 0
     c.program = old
     assert c.launch().wait_exit() == 1
-    if old_version >= 5:  # These releases know the store's format, so they refuse the cluster version.
-        error = f"the store has cluster version {NEWEST_VERSION}"
-    else:
-        error = "of another version" if old_version == 1 else "Use the newer version"
-    assert error in c.log().splitlines()[-1]
+    assert f"the store has cluster version {NEWEST_VERSION}" in c.log().splitlines()[-1]
     restart(c, paths.KEYWAYD)
     cluster.hashes_agree()
     for node in cluster:
         wait_for_quota(node)
         assert node.client.get(b"large").kvs[0].value == LARGE_VALUE
-        assert "prefix is closed" in refusal(node.client.put, b"/moved/key", b"too late")
+        assert "prefix is closed" in refusal(node.client.put, b"/moved1/key", b"too late")
 
 
 @pytest.mark.parametrize("sender_is_old", [True, False])
@@ -249,7 +207,7 @@ def test_a_snapshot_of_many_chunks_passes_between_releases(make_old_cluster, sen
     cluster.hashes_agree()
 
 
-def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make_old_cluster, old_version):
+def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make_old_cluster):
     cluster = make_old_cluster(1)
     node = cluster.one
     node.client.put(b"key", b"value")
@@ -259,7 +217,7 @@ def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make
 
     joiner = add_member(cluster, "b")
     assert joiner.launch().wait_exit() == 1
-    error = f"supports cluster version {old_version}, but the cluster has finalized version {NEWEST_VERSION}"
+    error = f"supports cluster version {OLD_VERSION}, but the cluster has finalized version {NEWEST_VERSION}"
     assert error in joiner.log().splitlines()[-1]
 
     joiner.program = paths.KEYWAYD
@@ -267,34 +225,10 @@ def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make
     assert joiner.client.get(b"key", serializable=True).kvs[0].value == b"value"
 
 
-@pytest.mark.parametrize(
-    "release", [one for one in list_tested_releases() if one in (RELEASE_0_1, RELEASE_0_2)]
-)
-def test_automatic_join_waits_for_the_finalization(make_old_cluster, old_version):
-    cluster = make_old_cluster(1)
-    node = cluster.one
-    wait_for_log(node, "ready to serve client requests")
-    node.initial_members = dict(cluster.nodes)
-    [joiner] = add_auto_nodes(cluster, "b")
-    joiner.program = paths.KEYWAYD
-    wait_for_log(joiner.launch(), "run Keyway 0.3 or later")
-
-    node.state = "auto"
-    restart(node, paths.KEYWAYD)
-    wait_for_log(joiner, f"auto-join needs cluster version 3, but the cluster is at version {old_version}")
-    run_ctl(node.endpoint, "cluster", "finalize")
-    wait_for_voters(joiner, node)
-
-
-@pytest.mark.parametrize("release", [RELEASE_BEFORE_SETTINGS])
-def test_the_old_keywayctl_and_api_plugin_work_with_cluster_settings(make_cluster, old, tmp_path):
+def test_the_old_api_plugin_works_with_cluster_settings(make_cluster, old, tmp_path):
     node = make_cluster(1, of="keyway").one
     run_ctl(node.endpoint, *SET_QUOTA)
     node.client.put(b"key", b"value")
-    run_ctl(node.endpoint, "snapshot", "save", tmp_path / "new.db")
-    subprocess.run(
-        [old.with_name("keywayctl"), "snapshot", "status", tmp_path / "new.db"], check=True, timeout=60
-    )
 
     [plugin] = old.parent.parent.glob("lib/keyway/plugins/*api-etcd*.so")
     config = node.config()

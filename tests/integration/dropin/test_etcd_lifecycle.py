@@ -11,7 +11,7 @@ import tempfile
 
 import pytest
 
-from harness import paths, peers, pki, releases
+from harness import paths, peers, pki
 from harness.client import Client
 from harness.cluster import free_port, wait_until
 from harness.ctl import run_keywayctl
@@ -347,20 +347,6 @@ def test_a_real_etcd_refuses_the_directory(stopped, need):
     assert stopped.start(program=need(peers.etcd)).wait_exit() != 0
     stopped.start().wait_ready()
     assert stopped.values() == [b"v"]
-
-
-@pytest.mark.slow
-def test_the_launcher_of_release_0_1_shares_directories_and_clusters(member, need):
-    old = need(releases.build_release) / "bin" / "keyway-etcd"
-    a, b = member("a"), member("b")
-    flags = [f"--initial-cluster={a.entry},{b.entry}", "--initial-cluster-token=secret"]
-    a.start(*flags, program=old)
-    b.start(*flags, program=old).wait_ready()
-    for value, program in (("upgraded", KEYWAY_ETCD), ("rolled back", old), ("upgraded again", KEYWAY_ETCD)):
-        b.ctl("put", "k", value)
-        b.run.kill()
-        b.start(*flags, program=program).wait_ready()
-        wait_until("b has the value", lambda value=value: b.values() == [value.encode()])
 
 
 @pytest.mark.parametrize("allowed, forms", [("a,b", True), ("a", False)])

@@ -12,7 +12,6 @@ from harness.cluster import wait_until
 from harness.ctl import ctl, run_keywayctl
 from harness.migration import FailingProxy
 from harness.migration_pair import is_writable, make_pair_fixture  # noqa: F401
-from harness.releases import RELEASE_0_5, build_release
 from harness.versions import NEWEST_VERSION, read_versions
 
 pytestmark = pytest.mark.slow
@@ -362,25 +361,3 @@ def test_a_cutover_leaves_a_faulty_source_serving(make_pair):
     assert "exceeds --max-pause" in pair.run("cutover", "--yes", "--max-pause=1ns", code=1)
     assert "Switched at revision" in pair.run("cutover", "--yes")
     source.server.stop(None)
-
-
-@pytest.mark.release
-def test_a_migration_of_release_0_5_continues(make_pair, need):
-    pair = make_pair()
-    old, new = pair.old.one, pair.new.one
-    today, pair.program = (
-        pair.program,
-        need(lambda: build_release(RELEASE_0_5, "keywayctl")) / "bin" / "keywayctl",
-    )
-    with pair.trial(), pair.start("cutover", "--yes") as cutover:
-        assert cutover.wait() == 0
-    earlier, pair.program = pair.program, today
-    new.client.put(b"later", b"1")
-    pair.run("unfence")
-    with pair.trial():
-        wait_until("the record", lambda: new.client_url in ctl("role", "list", node=old))
-        pair.run("cutover", "--back", "--yes")
-        pair.program = earlier
-        with pair.start("cutover", "--yes") as cutover:
-            assert cutover.wait() == 0
-    assert everything(old.client) == everything(new.client)

@@ -330,8 +330,9 @@ def test_acknowledged_writes_survive_kills(make_cluster, storage):
     kill_under_load(make_cluster(1, storage=storage, encryption="1").one)
 
 
-def test_release_0_1_refuses_an_encrypted_directory_and_its_plugins_can_be_wrapped(make_cluster, need):
-    old = need(releases.build_release)
+@pytest.mark.slow
+def test_the_plugins_of_the_latest_release_can_be_wrapped(make_cluster, need):
+    old = need(releases.build_latest_release)
     engine = str(old / "lib/keyway/plugins/storage-lmdb.so")
     node = make_cluster(
         1, start=False, tls="0", encryption="1", storage=engine, log_options=SMALL_SEGMENTS
@@ -345,8 +346,3 @@ def test_release_0_1_refuses_an_encrypted_directory_and_its_plugins_can_be_wrapp
     assert restart(node) == contents
     assert node.stop() == 0
     assert find_secrets(read_files(node.data_dir)) == set()
-    before = fingerprint(node.data_dir)
-    node.program, node.encryption = old / "bin/keywayd", []
-    node.config = lambda: config().replace('plugin = "metrics-prometheus"', "").replace("[[metrics]]", "")
-    assert re.search(r'holds \\?"encrypted', start_and_fail(node, 2), re.IGNORECASE)
-    assert fingerprint(node.data_dir) == before

@@ -19,7 +19,6 @@ from harness.ctl import run_ctl
 from harness.encryption import set_mode
 from harness.leaks import FAULTY_ADDRESS, FaultyClient
 from harness.observers import audit
-from harness.releases import RELEASE_0_4, build_release
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("keyway_only")]
 
@@ -247,23 +246,3 @@ def test_a_full_or_hung_disk_under_the_file_harms_nothing(make_cluster: Start) -
         small.make_room()
         wait_until("the file is written again", lambda: file.exists() and b"/frozen/" in file.read_bytes())
         assert node.stop() == 0
-
-
-def test_a_member_of_release_0_4_is_named_and_ignores_the_file(start: Start, need: Start) -> None:
-    old = need(lambda: build_release(RELEASE_0_4)) / "bin" / "keywayd"
-    a, b = start(2, program=old, storage="lmdb", transport="tcp")
-    assert "older release" in ctl(a, "events", code=1)
-    assert "older release" in ctl(a, "top", "--since=1h", code=1)
-    assert "older release" in ctl(a, "disconnect", "--address=10.0.0.1", code=1)
-    for program in (None, old, None):
-        assert a.stop() == 0
-        a.program = program
-        a.close_client()
-        a.start()
-        wait_for_output(a, r"Delayed now: 0.\n\Z", "top", code=0)
-    events = wait_for_output(
-        a, f"(?s) stopped.* started .*{b.name} are missing: it runs an older", "events", code=0
-    )
-    assert events.count(" started ") == 2
-    unconfirmed = f"member {b.name} did not confirm: it runs an older"
-    wait_for_output(a, unconfirmed, "disconnect", "--address=10.0.0.1", code=1)
