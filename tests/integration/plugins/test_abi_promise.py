@@ -47,7 +47,8 @@ def build(part, tmp_path):
         command = [*COMPILERS[source.suffix], *includes, "-fPIC", "-pthread"]
         options = {"cwd": tmp_path, "env": os.environ | make_cache_variables(tmp_path), "check": True}
         subprocess.run([*LOW_PRIORITY, *LAUNCHER, *command, "-c", "-o", f"{name}.o", copy], **options)
-        subprocess.run([*command, "-shared", "-o", library, f"{name}.o", *libraries], **options)
+        exports = f"-Wl,--version-script={paths.ROOT / 'cmake/plugin.version'}"
+        subprocess.run([*command, "-shared", exports, "-o", library, f"{name}.o", *libraries], **options)
         return library
 
     return compile_it
@@ -61,7 +62,8 @@ def stop(node):
 def validate(library, *flags):
     """Leaves out the tests that measure an engine with much data."""
     run_keywayctl("plugin", "check", library)
-    done = run_keywayctl("plugin", "test", library, "--json", "--seed=1", *flags, *(f"--skip={test}" for test in LONG_TESTS))
+    skips = [f"--skip={test}" for test in LONG_TESTS]
+    done = run_keywayctl("plugin", "test", library, "--json", "--seed=1", *flags, *skips)
     verdicts = {test["verdict"] for test in json.loads(done.stdout)["tests"]}
     assert verdicts - {"skipped"} == {"passed"}, done.stdout
 
