@@ -25,7 +25,7 @@ keyway_host_library(keyway_authentication LIGHT FOLDER auth
           refusal_log.cc
   LIBS keyway_config keyway_loader keyway_sdk keyway_supervision)
 keyway_host_library(keyway_plugin_host LIGHT FOLDER plugins
-  SOURCES dist_lock.cc first_layout.cc host_services.cc option_faults.cc plugin_set.cc plugin_stack.cc fault_record.cc
+  SOURCES dist_lock.cc host_services.cc option_faults.cc plugin_set.cc plugin_stack.cc fault_record.cc
   LIBS keyway_authentication keyway_config keyway_loader keyway_sdk keyway_tracing)
 target_compile_definitions(keyway_plugin_host PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
 target_link_libraries(keyway_plugin_host PRIVATE keyway_layout)

@@ -362,8 +362,6 @@ class AuthenticationCall final : public ChainedCall {
   bool WriteResult(uint32_t caller_kind, std::string_view name) {
     if (kw_principal* const out = arguments_.maybe_principal; out != nullptr) {
       out->len = static_cast<uint32_t>(name.copy(out->name, sizeof out->name));
-      // The first layout ends after the name, and has only certificates.
-      if (evidence_.kind == KW_EVIDENCE_X509 && out->size <= offsetof(kw_principal, shown_at)) return true;
       out->shown_at = identity_.shown_at;
       out->holds_ns = CalculateHoldNs();
       return true;
@@ -420,12 +418,10 @@ class AuthenticationCall final : public ChainedCall {
   std::string plugins_, reasons_;
 };
 
-// Copies the fields that the caller's ABI has. Every layout with passwords and tokens ends after `token_key` or later.
+// Copies the fields that the caller sets. The chain sets the others.
 kw_evidence CompleteEvidence(const kw_evidence& given) {
-  const bool is_first_layout = given.kind == KW_EVIDENCE_X509 && given.size <= offsetof(kw_evidence, sealed);
   kw_evidence evidence = {};
-  std::memcpy(&evidence, &given,
-              is_first_layout ? offsetof(kw_evidence, sealed) : offsetof(kw_evidence, remaining));
+  std::memcpy(&evidence, &given, offsetof(kw_evidence, remaining));
   evidence.size = sizeof evidence;
   return evidence;
 }

@@ -10,7 +10,6 @@
 
 #include "kernel/base/bytes.h"
 #include "kernel/base/thread_role.h"
-#include "host/plugins/first_layout.h"
 #include "host/plugins/fault_record.h"
 #include "host/plugins/traced_callbacks.h"
 #include "keyway/checker.h"
@@ -221,11 +220,7 @@ PluginHost::PluginHost(NodeServices* services, const kw_descriptor* descriptor, 
     : services_(services),
       descriptor_(descriptor),
       granted_(granted),
-      host_{sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, this, kProduct, &PluginHost::Get} {
-  if (granted == KW_KERNEL && services->kernel != nullptr && MayUseFirstLayout(*descriptor)) {
-    adapted_kernel_ = AdaptKernelToFirstLayout(*services->kernel);
-  }
-}
+      host_{sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, this, kProduct, &PluginHost::Get} {}
 
 const void* PluginHost::Get(const kw_host* host, const char* service_id) {
   const PluginHost& self = From(host);
@@ -251,7 +246,6 @@ const void* PluginHost::Get(const kw_host* host, const char* service_id) {
   if (id == KW_SAMPLES) return &kSamplesTable;
   if (id == KW_IDENTITY) return &kIdentityTable;
   if (id != self.granted_) return nullptr;
-  if (self.adapted_kernel_.size != 0) return &self.adapted_kernel_;
   return id == KW_SUPERVISOR ? &kSupervisorTable : static_cast<const void*>(self.services_->kernel);
 }
 

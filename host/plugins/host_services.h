@@ -104,8 +104,6 @@ class PluginHost {
   const std::string_view granted_;
   const kw_host host_;
   std::vector<std::pair<std::string_view, const void*>> offered_;
-  kw_kernel adapted_kernel_ =
-      {};  // Filled in only for a plugin that may use the first layout (first_layout.h).
 };
 
 // For the functions of the kernel's table: the node that a host belongs to.

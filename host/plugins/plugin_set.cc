@@ -15,7 +15,6 @@
 #include "absl/strings/strip.h"
 #include "kernel/base/check.h"
 #include "kernel/base/thread_role.h"
-#include "host/plugins/first_layout.h"
 #include "host/plugins/inventory.h"
 #include "kernel/plugin/faults.h"
 #include "kernel/plugin/manifest.h"
@@ -429,23 +428,12 @@ absl::Status PluginSet::CreateOne(Instance* instance) {
   }
   kw_error error = NoError();
   kw_plugin* plugin = nullptr;
-  // The checker knows only the current layout of requests and replies.
-  const bool is_checkable = !AsksKernel(*instance->section) || !MayUseFirstLayout(*descriptor);
-  if (checker_.role.plugin != nullptr && !is_checkable) {
-    Log(services_.logger, KW_LOG_WARN, "plugin_unchecked",
-        {{"plugin", NameOf(*instance)},
-         {"hint",
-          "it was built with early ABI 1.0 headers, so [check] does not cover it; rebuild it with a newer "
-          "SDK"}});
-  }
-  const auto create = [this, is_checkable](const kw_descriptor& of, const kw_host* host,
-                                           const Options& options, kw_plugin** out, kw_error* failure) {
+  const auto create = [this](const kw_descriptor& of, const kw_host* host, const Options& options,
+                             kw_plugin** out, kw_error* failure) {
     const std::vector<kw_config_item> items = options.Items();
     const Role<kw_checker>& checker = checker_.role;
     return CreateTracedPlugin(of, out, [&] {
-      if (checker.plugin == nullptr || !is_checkable) {
-        return of.create(host, items.data(), items.size(), out, failure);
-      }
+      if (checker.plugin == nullptr) return of.create(host, items.data(), items.size(), out, failure);
       return checker.table.create(checker.plugin, &of, host, items.data(), items.size(), out, failure);
     });
   };
@@ -486,7 +474,7 @@ absl::Status PluginSet::TakeTables(Instance* instance) {
     complete(is_first ? observer_ : other);
   }
   instance->live.plugin = nullptr;
-  // Other plugins are not asked, because an older one may return its only table for any ID. Wrappers do not pass it on.
+  // Other plugins are not asked, because they may return their only table for any ID. Wrappers do not pass it on.
   if (taken.ok() && kw_live_options(instance->descriptor) != nullptr && instance->stack == nullptr) {
     given = instance->plugin->get(instance->plugin, KW_LIVE);
     if (given != nullptr) complete(instance->live);

@@ -3,6 +3,7 @@
 // The checks of keyway/descriptor.h as a status: FAILED_PRECONDITION with all faults that they tell.
 #pragma once
 
+#include <cstddef>
 #include <string>
 
 #include "absl/status/status.h"
@@ -20,6 +21,19 @@ absl::Status StatusOf(Check check) {
                             }};
   check(&faults);
   return all.empty() ? absl::OkStatus() : absl::FailedPreconditionError(all);
+}
+
+// Checks what a library's entry function returned. The first layout of ABI 1.0 has the same version numbers as the
+// released one, but other request structs. Only its descriptor, which ends before `check`, tells the two apart.
+inline void CheckPluginEntry(const kw_entry* entry, const kw_faults* faults) {
+  if (kw_check_entry(entry, faults) != 0 || entry->abi_minor != 0) return;
+  for (size_t i = 0; i < entry->plugin_count; ++i) {
+    if (entry->plugins[i]->size > offsetof(kw_descriptor, check)) continue;
+    kw_tell(faults,
+            "%s was built with a pre-release layout of ABI 1.0, which is not supported: rebuild it with the "
+            "current SDK",
+            entry->plugins[i]->id);
+  }
 }
 
 }  // namespace keyway

@@ -86,7 +86,7 @@ bool IsUnchanged(const Inspected& inspected) {
 }
 
 absl::Status CheckEntry(const kw_entry* entry) {
-  return StatusOf([&](const kw_faults* faults) { kw_check_entry(entry, faults); });
+  return StatusOf([&](const kw_faults* faults) { CheckPluginEntry(entry, faults); });
 }
 
 absl::Status CompareWithNotes(const kw_entry& entry, const std::vector<Manifest>& notes) {

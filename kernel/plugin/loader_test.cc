@@ -220,14 +220,20 @@ void CheckStaticPlugin() {
                                      .needs = kNeeds,
                                      .create = &NoCreate};
   static const kw_descriptor* const kPlugins[] = {&descriptor};
-  static const kw_entry kEntry = {sizeof(kw_entry), 1, 0, kPlugins, 1};
-  RegisterStaticPlugin(&kEntry);
+  static kw_entry entry = {sizeof(kw_entry), 1, 0, kPlugins, 1};
+  RegisterStaticPlugin(&entry);
 
   EXPECT_EQ(LoadError("static-one"),
             "static plugin: static-one needs the host service keyway.future/1, which this keywayd does "
             "not offer");
   descriptor.needs = nullptr;
-  descriptor.size = offsetof(kw_descriptor, check);  // As of the first plugins.
+  EXPECT_TRUE(PluginLoader(FIXTURE_DIR).Load("static-one").ok());
+  descriptor.size = offsetof(kw_descriptor, check);
+  EXPECT_EQ(LoadError("static-one"),
+            "static plugin: static-one was built with a pre-release layout of ABI 1.0, which is not "
+            "supported: rebuild it with the current SDK");
+  // With later headers, the structs have the released layout, whatever the descriptor declares.
+  entry.abi_minor = 7;
   PluginLoader loader(FIXTURE_DIR);
   auto loaded = loader.Load("static-one");
   ASSERT_TRUE(loaded.ok()) << loaded.status();

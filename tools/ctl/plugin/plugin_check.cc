@@ -18,6 +18,7 @@
 #include "layout/disk_files.h"
 #include "plugin/elf_file.h"
 #include "host/auth/identity_mapping.h"
+#include "kernel/plugin/faults.h"
 #include "keyway/descriptor.h"
 #include "keyway/slice.hpp"
 #include "host/common/installation.h"
@@ -187,7 +188,7 @@ void RunChild(const std::string& path, const std::vector<Manifest>& manifests,
   const kw_entry* const entry = function();
   TellStep("reading its descriptor");
   if (!TellFaults("descriptor", "IDs, versions and options are valid",
-                  [&](const kw_faults* faults) { kw_check_entry(entry, faults); }))
+                  [&](const kw_faults* faults) { CheckPluginEntry(entry, faults); }))
     return;
   std::vector<const char*> texts;
   for (const Manifest& one : manifests) texts.push_back(one.text.c_str());
