@@ -10,13 +10,12 @@
 namespace keyway {
 namespace {
 
-// Plugins built for ABI 1.0 have no details for these reasons, but they must still cause the same exit codes. The
-// phrases are compiled into those plugins, so they cannot change. Do not add phrases here; add a detail.
-FailureReason ClassifyAbi10Text(std::string_view text) {
+// The SDK's C templates and Rust's conversion of I/O errors set no detail for these two reasons. Plugins that use them
+// must get the same exit code and advice as others. Do not add phrases here; add a detail.
+FailureReason ClassifyErrorText(std::string_view text) {
   const auto has = [text](std::string_view phrase) { return text.find(phrase) != std::string_view::npos; };
   if (has(std::strerror(ENOMEM)) || has("out of memory")) return FailureReason::kOutOfMemory;
-  if (has(std::strerror(ENOSPC))) return FailureReason::kDiskFull;
-  return has(": locked: ") ? FailureReason::kDirectoryLocked : FailureReason::kOther;
+  return has(std::strerror(ENOSPC)) ? FailureReason::kDiskFull : FailureReason::kOther;
 }
 
 }  // namespace
@@ -32,7 +31,7 @@ FailureReason ClassifyPluginError(const kw_error& error) {
     case KW_DETAIL_FORMAT_TOO_NEW:
       return FailureReason::kFormatTooNew;
     case KW_DETAIL_NONE:
-      return ClassifyAbi10Text({error.text, strnlen(error.text, sizeof error.text)});
+      return ClassifyErrorText({error.text, strnlen(error.text, sizeof error.text)});
     default:
       return FailureReason::kOther;
   }

@@ -24,11 +24,11 @@ TEST(FailureReason, TheDetailDecidesWhateverTheTextSays) {
   EXPECT_EQ(Classify(KW_DETAIL_BAD_CONFIG, "out of memory"), FailureReason::kOther);
 }
 
-TEST(FailureReason, PluginsOfAbi10AreStillUnderstood) {
+TEST(FailureReason, AShortageWithoutADetailIsRecognizedByItsText) {
   EXPECT_EQ(Classify(KW_DETAIL_NONE, "write: out of memory"), FailureReason::kOutOfMemory);
   EXPECT_EQ(Classify(KW_DETAIL_NONE, "mmap: Cannot allocate memory"), FailureReason::kOutOfMemory);
   EXPECT_EQ(Classify(KW_DETAIL_NONE, "write: No space left on device"), FailureReason::kDiskFull);
-  EXPECT_EQ(Classify(KW_DETAIL_NONE, "d/LOCK: locked: another process"), FailureReason::kDirectoryLocked);
+  EXPECT_EQ(Classify(KW_DETAIL_NONE, "d/LOCK: locked: another process"), FailureReason::kOther);
   EXPECT_EQ(Classify(KW_DETAIL_NONE, "this member fences itself: "), FailureReason::kOther);
 }
 
