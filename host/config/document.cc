@@ -42,7 +42,6 @@ const char* KindName(const toml::node& node) {
 void ReadValue(const toml::node& node, RawValue* out) {
   out->place = PlaceOf(node.source());
   out->places = {out->place};
-  out->end_place = {static_cast<uint32_t>(node.source().end.line), static_cast<uint32_t>(node.source().end.column)};
   if (const auto* boolean = node.as_boolean()) {
     out->kind = RawValue::Kind::kBool;
     out->text = boolean->get() ? "true" : "false";

@@ -36,7 +36,6 @@ struct RawValue {
   std::string text;                   // kBool, kInt, kFloat, kString; kOther: what it is.
   std::vector<std::string> elements;  // kStrings.
   SourcePlace key_place, place;
-  SourcePlace end_place;            // Just behind the value.
   std::vector<SourcePlace> places;  // Of the elements, or of the one value.
 
   // As it may stand in a TOML file.

@@ -218,10 +218,6 @@ def test_a_member_restarts_from_the_fallback_configuration(render, tmp_path):
     assert run(new, "get", "greeting") == b"greeting\nhello\n"
 
 
-def test_the_pods_of_chart_0_4_0_keep_their_key_without_access_to_the_cluster(render):
-    assert "pod-dea241b99eaa.toml" in render(tls=NO_TLS)["ConfigMap", "keyway"]["data"]
-
-
 def test_random_secrets_cannot_be_replaced_by_the_next_rendering(render):
     secrets = {name: one for (kind, name), one in (render() | render(tls=NO_TLS)).items() if kind == "Secret"}
 

@@ -33,7 +33,7 @@ add_library(keyway_ctl STATIC
   rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc rewind/plan.cc rewind/rewind_command.cc
   rewind/deletion_watch.cc rewind/selection.cc
   setup/certificate_list.cc setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
-  setup/cluster_state.cc setup/member_config.cc setup/setup_commands.cc
+  setup/cluster_state.cc setup/setup_commands.cc
   site/catch_up.cc site/failover.cc site/member_survey.cc site/rejoin.cc site/site_commands.cc site/sites.cc site/switchover.cc
   snapshot/backup_output.cc snapshot/snapshot.cc snapshot/snapshot_encryption.cc snapshot/snapshot_folder.cc
   web/console.cc web/console_calls.cc web/console_connection.cc web/console_server.cc offline/backup_destination.cc

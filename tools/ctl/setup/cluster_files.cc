@@ -2,6 +2,7 @@
 #include "setup/cluster_files.h"
 
 #include <algorithm>
+#include <format>
 #include <functional>
 #include <set>
 #include <stdexcept>
@@ -9,9 +10,9 @@
 #include <utility>
 #include <vector>
 
+#include "host/config/document.h"
 #include "output/output.h"
 #include "output/quoting.h"
-#include "setup/member_config.h"
 #include "setup/templates.h"
 
 namespace keyway::ctl {
@@ -161,10 +162,13 @@ std::string RenderMemberConfig(const ClusterState& state, const std::string& nam
       {"PROBE_LISTEN", state.probe_port == 0 ? "" : "probe_listen = [" + QuoteForToml(probe_url) + "]"}};
   std::set<std::string> missing = {"NAME", "DATA_DIR", "TOKEN", "READ_REPLICA", "MEMBERS"};
   std::string config = FillTemplate(state.shared_settings, values, &missing);
-  if (const auto fault = NormalizeMemberConfig(&config)) {
-    throw std::runtime_error(
-        "shared.toml:" + std::to_string(FindTemplateLine(state.shared_settings, values, fault->line)) + ": " +
-        fault->message + ". Nothing was changed");
+  // The options are checked on the member, which has the plugins and the files that they name.
+  std::vector<ConfigError> errors;
+  ParseDocument(config, &errors);
+  if (!errors.empty()) {
+    throw std::runtime_error(std::format(
+        "shared.toml:{}: not valid TOML: {}. Nothing was changed",
+        FindTemplateLine(state.shared_settings, values, errors[0].place.line), errors[0].message));
   }
   if (missing.empty()) return config;
   throw std::runtime_error("shared.toml must contain @" + Joined(missing, "@, @") +

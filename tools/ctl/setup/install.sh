@@ -302,17 +302,6 @@ check_shared_settings() (
   keywayd --config "$scratch/keyway.toml" --data-dir "$scratch/data" --check-config > /dev/null
 )
 
-# Releases up to 0.7 refuse standby_peer_urls, so a member that runs one of them gets its settings without that option.
-adapt_to_release() {
-  [ -n "$standbys" ] || return 0
-  printf '[cluster]\n%s\n' "$standbys" | keywayd --config /proc/self/fd/0 --check-config 2>&1 |
-    grep -q 'standby_peer_urls: unknown key' || return 0
-  warn "this release of keywayd does not ask the standby members before it bootstraps a cluster. Run this script" \
-    "again after the upgrade."
-  shared_config=$(printf '%s\n' "$shared_config" | grep -vxF "$standbys")
-  standbys=
-}
-
 check_machine() {
   command -v keywayd > /dev/null || fail "keywayd is missing. Install the package keyway on this machine first."
   case $config_dir in /*) ;; *) fail "--config-dir is the relative path $config_dir. Copy the files by hand." ;; esac
@@ -329,7 +318,6 @@ install_member() {
   option=${1:-}
   case $option in '' | --replace | --discard-edits) ;; *) fail "$option is not --replace or --discard-edits." ;; esac
   check_machine
-  adapt_to_release
   is_new=yes
   if is_set token "$token" && is_set name "$name"; then
     is_new=

@@ -22,31 +22,9 @@ metadata:
     keyway/peer-url: {{ quote $peerUrl }}
     keyway/storage-plugin: {{ quote $engine }}
 data:
-  {{- /* The prune job and the pods of chart 0.3.0 read the key keyway.toml. */}}
-  {{- $keys := list "keyway.toml" (include "keyway.configKey" (list . (include "keyway.image" .))) }}
-  {{- /*
-  The pods of chart 0.4.0 have no fallback file, and cannot start without their key. It can be computed if the update
-  changes only the default image. Otherwise it is kept if Helm can see the pods.
-  */}}
-  {{- if not .Values.image.tag }}
-  {{- $keys = include "keyway.configKey" (list . (print .Values.image.repository ":0.4.0" | quote)) | append $keys }}
-  {{- end }}
-  {{- $text := print (include "keyway.settings" .) (include "keyway.members" (list . .Values.replicas)) }}
-  {{- $files := dict }}
-  {{- range $keys }}{{ $_ := set $files . $text }}{{ end }}
-  {{- $ownKeys := slice $keys 0 2 }}
-  {{- range include "keyway.memberNames" . | splitList "," }}
-  {{- range lookup "v1" "Pod" $.Release.Namespace . | dig "spec" "volumes" list }}
-  {{- if eq .name "config" }}
-  {{- range dig "configMap" "items" list . }}
-  {{- if not (has .key $ownKeys) }}
-  {{- $files = mergeOverwrite $files (pick ($liveMap.data | default dict) .key) }}
-  {{- end }}
-  {{- end }}
-  {{- end }}
-  {{- end }}
-  {{- end }}
-  {{- range $key, $file := $files }}
+  {{- /* The prune job reads the first key, and the members read the second. */}}
+  {{- $file := print (include "keyway.settings" .) (include "keyway.members" (list . .Values.replicas)) }}
+  {{- range $key := list "keyway.toml" (include "keyway.configKey" (list . (include "keyway.image" .))) }}
   {{ $key }}: |
     {{- trim $file | nindent 4 }}
   {{- end }}
