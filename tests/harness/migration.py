@@ -13,7 +13,7 @@ from harness.ctl import ctl
 
 
 def follow(old, make_cluster, tmp_path):
-    """A new cluster that was restored from what `old` has now. Returns its node, and a function that starts `migrate`."""
+    """A new cluster that was restored from what `old` has now. Returns its node, and a function that starts a trial."""
     ctl("snapshot", "save", tmp_path / "etcd.db", node=old)
     cluster = make_cluster(1, start=False, tls="0")
     restore(cluster.one, tmp_path / "etcd.db", "--keep-revisions")
@@ -25,6 +25,7 @@ def follow(old, make_cluster, tmp_path):
             paths.KEYWAYCTL,
             f"--endpoints={new.endpoint}",
             "migrate",
+            "trial",
             f"--from={old.endpoint}",
         ]
         process = subprocess.Popen(command, stdout=subprocess.PIPE)
@@ -68,6 +69,11 @@ class FailingProxy(grpc.GenericRpcHandler):
         return grpc.stream_stream_rpc_method_handler(pass_on)
 
 
+def wait_for_copy(trial):
+    """Reads the output of a trial, which begins with its check, until the first copy is complete."""
+    assert any(b"Start the members of the new cluster now" in line for line in trial.stdout)
+
+
 def start_migration(old, cluster):
     """Copies `old` into the first member, starts all, and returns the process that follows."""
     first = cluster.one
@@ -76,9 +82,9 @@ def start_migration(old, cluster):
         node.directory.mkdir(parents=True, exist_ok=True)
         node.config_path.write_text(node.config())
     migrate = [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={cluster.endpoints}", "migrate"]
-    migrate += [f"--from={old.endpoint}", "--config", first.config_path]
+    migrate += ["trial", f"--from={old.endpoint}", "--config", first.config_path]
     process = subprocess.Popen(migrate, stdout=subprocess.PIPE)
-    assert b"Start the members of the new cluster now" in process.stdout.readline()
+    wait_for_copy(process)
     cluster.start()
     assert b"Caught up at revision" in process.stdout.readline()
     return process

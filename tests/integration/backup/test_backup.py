@@ -452,10 +452,11 @@ def test_a_cluster_follows_a_living_etcd_until_the_switch(make_cluster, need, la
     restore(cluster.one, tmp_path / "etcd.db", "--keep-revisions")
     new = cluster.start().one
     command = ("migrate", f"--from={old.endpoint}")
+    trial = ("migrate", "trial", f"--from={old.endpoint}")
 
     for _ in range(2):
         process = subprocess.Popen(
-            [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={new.endpoint}", *command], stdout=subprocess.PIPE
+            [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={new.endpoint}", *trial], stdout=subprocess.PIPE
         )
         assert b"Caught up at revision" in process.stdout.readline()
         old.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=77, TTL=6))

@@ -89,7 +89,7 @@ def test_a_member_without_encryption_needs_the_flag(
     target.directory.mkdir(parents=True)
     place = ("--config", target.command()[-1])
 
-    assert ALLOW in ctl("migrate", f"--from={source.endpoint}", *place, node=target, code=1)
+    assert ALLOW in ctl("migrate", "--finish", f"--from={source.endpoint}", *place, node=target, code=1)
     for command in (["snapshot", "restore"], ["import"]):
         assert ALLOW in ctl(*command, full, key, *place, code=3)
     assert ALLOW in run_keywayctl("snapshot", "restore", full, key, *place, "--dry-run").stderr

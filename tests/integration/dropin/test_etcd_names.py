@@ -48,7 +48,6 @@ def test_empty_flag_values_are_refused_unless_keywayctl_has_always_ignored_them(
     [
         ("etcdctl", "put k v --lease=0x10", 128, "bad lease ID"),
         ("etcdctl", "get k --command-timeout=5", 1, "invalid duration"),
-        ("etcdctl", "get k --limit=09", 1, "invalid syntax"),
         ("etcdctl", "get k --sort-by=MOD", 4, "bad sort target"),
         ("etcdctl", "get k --key=key.pem", 128, "must both be present"),
         ("etcdctl", "make-mirror --max-txn-ops=-1 127.0.0.1:1", 1, "invalid syntax"),

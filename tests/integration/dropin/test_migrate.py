@@ -18,7 +18,7 @@ from harness.backups import everything, hash_at, put_all
 from harness.client import grpc, rpc
 from harness.cluster import DIE_WITH_PARENT, wait_until
 from harness.ctl import ctl
-from harness.migration import FailingProxy, follow, start_migration
+from harness.migration import FailingProxy, follow, start_migration, wait_for_copy
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def test_one_command_copies_a_living_etcd_and_follows_it(old, make_cluster):
     process.communicate()
     old.client.put(b"later", b"2")
 
-    # The same command goes on; and all is there on each member.
+    # --finish goes on from there; and all is there on each member.
     finish = ("migrate", f"--from={old.endpoint}", "--config", first.config_path, "--finish")
     assert "both clusters are the same" in ctl(*finish, node=first)
 
@@ -51,7 +51,8 @@ def test_one_command_copies_a_living_etcd_and_follows_it(old, make_cluster):
         assert everything(node.client) == everything(old.client)
         assert hash_at(node, revision) == hash_at(old, revision)
     assert {path.name for path in first.data_dir.iterdir()}.isdisjoint({"migration.db"})
-    assert "name the same cluster" in ctl("migrate", f"--from={first.endpoint}", node=first, code=128)
+    assert "name the same cluster" in ctl("migrate", "trial", f"--from={first.endpoint}", node=first, code=128)
+    assert "needs a subcommand or --finish" in ctl("migrate", f"--from={old.endpoint}", node=first, code=128)
 
 
 def test_users_that_change_during_a_migration_are_the_same_at_its_end(old, make_cluster):
@@ -120,7 +121,7 @@ def test_a_migration_does_not_lose_a_revision_when_somebody_else_writes(old, mak
     change(old.client, 0, 10)
     proxy = SharedProxy(new)
 
-    said = ctl("migrate", f"--from={old.endpoint}", node=proxy, code=1)
+    said = ctl("migrate", f"--from={old.endpoint}", "--finish", node=proxy, code=1)
 
     assert "another client has written to it" in said and "put mine (1 bytes)" in said
     proxy.server.stop(None)
@@ -204,13 +205,13 @@ def test_a_migration_outlives_the_token_of_its_login(kind, make_cluster, need, l
     new.config_path.write_text(new.config())
     master, terminal = pty.openpty()
     process = subprocess.Popen(
-        [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={new.endpoint}", "--user=root", "migrate",
+        [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={new.endpoint}", "--user=root", "migrate", "trial",
          f"--from={old.endpoint}", "--config", new.config_path],
         stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True,
     )  # fmt: skip
     assert process.stderr.read(len("Password: ")) == b"Password: "
     os.write(master, b"root's\n")
-    assert b"Start the members of the new cluster now" in process.stdout.readline()
+    wait_for_copy(process)
     new.launch()
     assert b"Caught up at revision" in process.stdout.readline()
 
@@ -247,7 +248,7 @@ def test_a_copy_does_not_go_where_it_would_be_lost(old, make_cluster):
     cluster = make_cluster(3, start=False, tls="0")
     node = cluster.one
     node.directory.mkdir(parents=True)
-    migrate = ("migrate", f"--from={old.endpoint}", "--config", node.config_path)
+    migrate = ("migrate", f"--from={old.endpoint}", "--config", node.config_path, "--finish")
     node.config_path.write_text(node.config())
     assert 'write [cluster] state = "existing" into' in ctl(*migrate, node=node, code=1)
     assert not node.data_dir.exists()

@@ -173,6 +173,6 @@ def test_migrate_encrypts_its_snapshot_in_the_data_directory(make_node, make_clu
     target.data_dir.mkdir(parents=True)
     (target.data_dir / "storage").symlink_to(target.directory / "absent/storage")
     command = [paths.KEYWAYCTL, "migrate", f"--from={source.endpoint}", "--config", target.command()[-1]]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    done = subprocess.run([*command, "--finish"], capture_output=True, text=True, check=False, timeout=60)
     assert (target.data_dir / "migration.db").exists(), done.stderr
     assert find_secrets(read_files(target.data_dir)) == set()

@@ -35,9 +35,7 @@ bool ParseDuration(std::string_view text, std::chrono::nanoseconds* out) {
 }
 
 std::string ParseIntegerLiteral(const std::string& text, int64_t* out) {
-  std::errc error = go_syntax::ParseInt(text, 0, out);
-  // Go refuses "09". Earlier versions of keywayctl read it as decimal, so it stays valid there.
-  if (error == std::errc::invalid_argument && !RunsAsEtcdTool()) error = go_syntax::ParseInt(text, 10, out);
+  const std::errc error = go_syntax::ParseInt(text, 0, out);
   if (error == std::errc()) return "";
   return "strconv.ParseInt: parsing \"" + text +
          "\": " + (error == std::errc::invalid_argument ? "invalid syntax" : "value out of range");

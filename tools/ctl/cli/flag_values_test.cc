@@ -71,17 +71,9 @@ TEST(FlagValues, SizesMayHaveTheUnitsOfKubernetes) {
 }
 
 TEST(GoValues, IntegersTakeBasePrefixesAndUnderscores) {
-  const std::pair<const char*, int64_t> cases[] = {{"0", 0},
-                                                   {"0x1F", 31},
-                                                   {"0X_1f", 31},
-                                                   {"0o17", 15},
-                                                   {"017", 15},
-                                                   {"0b101", 5},
-                                                   {"1_000", 1000},
-                                                   {"+7", 7},
-                                                   {"-0x10", -16},
-                                                   {"09", 9},
-                                                   {"-9223372036854775808", INT64_MIN}};
+  const std::pair<const char*, int64_t> cases[] = {
+      {"0", 0},     {"0x1F", 31},    {"0X_1f", 31}, {"0o17", 15},   {"017", 15},
+      {"0b101", 5}, {"1_000", 1000}, {"+7", 7},     {"-0x10", -16}, {"-9223372036854775808", INT64_MIN}};
   for (const auto& [text, expected] : cases) {
     int64_t value = 1;
     EXPECT_EQ(ParseIntegerLiteral(text, &value), "") << text;
@@ -89,7 +81,7 @@ TEST(GoValues, IntegersTakeBasePrefixesAndUnderscores) {
   }
   int64_t ignored = 0;
   for (const char* text :
-       {"", "0x", "_1", "1_", "1__0", "+-1", "0x-1", "0b2", "1e3", " 1", "9223372036854775808"}) {
+       {"", "09", "0x", "_1", "1_", "1__0", "+-1", "0x-1", "0b2", "1e3", " 1", "9223372036854775808"}) {
     EXPECT_NE(ParseIntegerLiteral(text, &ignored), "") << text;
   }
 }

@@ -91,11 +91,6 @@ std::vector<CheckFinding> AssessMigration(const CheckFacts& facts) {
                                        facts.target.is_keyway ? "only the initial copy carries over."
                                                               : "has no counterpart in etcd.")});
   }
-  if (facts.target.is_keyway && !facts.target.guards_copy) {
-    findings.push_back({Level::kWarning,
-                        "The destination runs an earlier release of Keyway, which does not refuse "
-                        "clients' writes to a copy."});
-  }
   if (facts.source.is_keyway && !facts.target.is_keyway) {
     findings.push_back({Level::kNote,
                         "Single sign-on, encryption at rest, the audit log and scheduled backups have no "

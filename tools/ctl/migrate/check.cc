@@ -138,7 +138,7 @@ absl::StatusOr<RequestLimits> DescribeRunningTarget(Cluster* target, CheckFacts*
 }
 
 absl::StatusOr<RequestLimits> DescribeConfiguredTarget(const RestoreFlags& place, CheckFacts* facts) {
-  facts->target = {.is_keyway = true, .guards_copy = true, .quota_bytes = kDefaultQuotaBytes};
+  facts->target = {.is_keyway = true, .quota_bytes = kDefaultQuotaBytes};
   RequestLimits limits = kDefaultLimits;
   std::filesystem::path directory = place.data_directory;
   if (!place.config_file.empty()) {

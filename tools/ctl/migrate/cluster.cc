@@ -21,9 +21,6 @@ namespace {
 constexpr Method<keywaypb::ClusterVersionRequest, keywaypb::ClusterVersionResponse> kAskClusterVersion{
     "/keywaypb.Upgrade/ClusterVersion", true};
 
-// Every release that supports this cluster version enforces the mark of a copy.
-constexpr uint32_t kFirstGuardingVersion = 6;
-
 absl::StatusCode ClassifyError(const Client& client) {
   const RpcStatus& status = client.status();
   switch (status.detail()) {
@@ -222,16 +219,10 @@ absl::StatusOr<ServerInfo> Cluster::Describe() {
   request.set_serializable(true);
   const absl::Status own_call = Call(kAskClusterVersion, request, &versions);
   KW_MIGRATE_TRY(IgnoreCode(own_call, absl::StatusCode::kUnimplemented));
-  // A member that has not reported its version yet has 0.
-  const bool has_earlier_release =
-      std::ranges::any_of(versions.members(), [](const keywaypb::MemberVersion& member) {
-        return member.supported_version() != 0 && member.supported_version() < kFirstGuardingVersion;
-      });
   const bool knows_quota = own_call.ok() || status.dbsizequota() != 0;
   return ServerInfo{
       .cluster_id = status.header().cluster_id(),
       .is_keyway = own_call.ok(),
-      .guards_copy = own_call.ok() && !has_earlier_release,
       .version = status.version(),
       .size_bytes = status.dbsize(),
       .quota_bytes = knows_quota ? std::max<int64_t>(status.dbsizequota(), 0) : ReadQuotaMetric(*client_)};

@@ -43,9 +43,8 @@ using LeaseIds = std::set<int64_t>;
 
 struct ServerInfo {
   uint64_t cluster_id = 0;
-  bool is_keyway = false;
-  bool guards_copy = false;  // As a copy, it refuses clients' writes. etcd and Keyway up to 0.4 do not.
-  std::string version;       // Keyway reports the version of etcd that it imitates.
+  bool is_keyway = false;  // As a copy, Keyway refuses clients' writes. etcd does not.
+  std::string version;     // Keyway reports the version of etcd that it imitates.
   int64_t size_bytes = 0;
   int64_t quota_bytes = 0;  // 0 if there is none, or if it is unknown.
 

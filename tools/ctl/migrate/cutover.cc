@@ -310,7 +310,7 @@ absl::StatusOr<CutoverFacts> GatherCutoverFacts(Clusters* clusters, Side target,
   KW_MIGRATE_LET(server, source.Describe());
   KW_MIGRATE_LET(source_revision, source.ReadRevision());
   KW_MIGRATE_LET(target_revision, (*clusters)[target].ReadRevision());
-  facts.source_guards_itself = server.guards_copy;
+  facts.source_guards_itself = server.is_keyway;
   facts.is_level = source_revision == target_revision;
   return facts;
 }

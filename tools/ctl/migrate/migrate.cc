@@ -101,8 +101,8 @@ absl::StatusOr<bool> CopyIfNeeded(Clusters* clusters, const MigrationFlags& flag
   return true;
 }
 
-// `migrate` and `migrate --finish`.
-int RunPlainCommand(Clusters* clusters, const CommandLine& line) {
+// `migrate --finish`.
+int RunFinishCommand(Clusters* clusters, const CommandLine& line) {
   const MigrationFlags& flags = line.flags;
   const absl::StatusOr<bool> has_copied = CopyIfNeeded(clusters, flags, /*checks=*/false);
   if (!has_copied.ok()) return ReportResult(has_copied.status());
@@ -111,8 +111,7 @@ int RunPlainCommand(Clusters* clusters, const CommandLine& line) {
   if (const int code = ReachNewCluster(&clusters->new_side, flags.has_place(), *has_copied); code != kOk)
     return code;
   if (const int code = CheckClustersDiffer(clusters); code != kOk) return code;
-  return ReportResult(line.finishes ? RunFinish(clusters, flags)
-                                    : RunTrial(clusters, flags, /*is_service=*/false));
+  return ReportResult(RunFinish(clusters, flags));
 }
 
 int RunTrialCommand(Clusters* clusters, const CommandLine& line) {
@@ -125,7 +124,7 @@ int RunTrialCommand(Clusters* clusters, const CommandLine& line) {
       return code;
   }
   if (const int code = CheckClustersDiffer(clusters); code != kOk) return code;
-  return ReportResult(RunTrial(clusters, flags, /*is_service=*/true));
+  return ReportResult(RunTrial(clusters, flags));
 }
 
 absl::Status Restart(Clusters* clusters, const MigrationFlags& flags) {
@@ -171,6 +170,11 @@ class CommandBuilder {
             "--target-version and --force belong to `etcdutl migrate`, which converts etcd's own files "
             "and does not apply to Keyway. To go back to etcd, run `keywayctl export FILE` and then "
             "`etcdutl snapshot restore FILE`");
+      }
+      if (is_plain && !line->finishes) {
+        return Fail(kBadArguments,
+                    "`migrate` needs a subcommand or --finish. To copy and follow the old cluster, run "
+                    "`keywayctl migrate trial`");
       }
       if (!is_plain && (line->finishes || !arguments.empty())) {
         return Fail(kBadArguments, absl::StrCat("`migrate ", name, "` takes neither arguments nor --finish"));
@@ -272,7 +276,7 @@ void AddMigrateCommand(Command* root, const Context* context) {
   migrate::CommandLine* const line = builder.line();
   Command* const command =
       builder.Add(root, "migrate", "Try Keyway beside a running etcd cluster, switch over, and switch back",
-                  migrate::RunPlainCommand);
+                  migrate::RunFinishCommand);
   line->source.AddFlagsTo(command);
   command
       ->Add("finish", &line->finishes,
@@ -288,8 +292,8 @@ void AddMigrateCommand(Command* root, const Context* context) {
             "Not supported. This flag of `etcdutl migrate` only prints how to go back to etcd.");
   command->Explain(
       "--from names the old cluster, and --endpoints the new one. Use the subcommands check, trial and "
-      "cutover, in\nthis order. Without a subcommand, the command replicates like trial, but exits at a "
-      "permanent error.\n\nThe global TLS and user flags apply to both clusters. If any --from-* TLS flag "
+      "cutover, in\nthis order.\n\nThe global TLS and user flags apply to both clusters. If any --from-* TLS "
+      "flag "
       "is given, the source uses none\nof the global TLS flags. The same holds for the user flags.\n\nSee "
       "/usr/share/doc/keyway/start/migrate-from-etcd.md.");
   migrate::AddTrialCommands(builder, command);

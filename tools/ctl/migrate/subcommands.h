@@ -32,9 +32,8 @@ struct MigrationFlags {
 };
 
 absl::Status RunCheck(Clusters* clusters, const MigrationFlags& flags);
-// A service outlasts every error. Otherwise this is `migrate` without a subcommand, which exits at a permanent error,
-// and may follow again after --finish.
-absl::Status RunTrial(Clusters* clusters, const MigrationFlags& flags, bool is_service);
+// Once it has a copy, it outlasts every error.
+absl::Status RunTrial(Clusters* clusters, const MigrationFlags& flags);
 absl::Status RunStatus(Clusters* clusters, const MigrationFlags& flags);
 absl::Status RunCutover(Clusters* clusters, const MigrationFlags& flags);
 absl::Status RunFinish(Clusters* clusters, const MigrationFlags& flags);

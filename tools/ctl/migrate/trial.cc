@@ -30,12 +30,11 @@ int64_t MakeMachineNoteId() {
 
 class Trial {
  public:
-  Trial(Clusters* clusters, const MigrationFlags& flags, bool is_service)
+  Trial(Clusters* clusters, const MigrationFlags& flags)
       : clusters_(*clusters),
         probes_{clusters->old_side.CloneImpatient(), clusters->new_side.CloneImpatient()},
         renewers_{LeaseRenewer(clusters->old_side, false), LeaseRenewer(clusters->new_side, false)},
-        flags_(flags),
-        is_service_(is_service) {}
+        flags_(flags) {}
 
   absl::Status Run() {
     if (!flags_.metrics_address.empty()) KW_MIGRATE_TRY(server_.Listen(flags_.metrics_address));
@@ -56,7 +55,7 @@ class Trial {
         Announce(ExplainSituation(seen.situation));
         return absl::OkStatus();
       } else {
-        KW_MIGRATE_TRY(Follow(seen));
+        Follow(seen);
         if (seen.situation.has_copy() && seen.marks.old_side && seen.marks.new_side)
           SendHeartbeats(seen.situation);
       }
@@ -69,17 +68,9 @@ class Trial {
   absl::Status Adopt(const Observation& seen) {
     const Side side = flags_.goes_back ? Side::kOld : Side::kNew;
     Cluster* const copy = &clusters_[side];
-    if (side == Side::kNew && seen.situation.phase == Phase::kFinished) {
-      // A service that restarts must not make a cluster read-only that clients use by now.
-      if (is_service_) return absl::InvalidArgumentError(ExplainSituation(seen.situation));
-      KW_MIGRATE_LET(is_untouched, HasUntouchedUsers(copy));
-      if (!is_untouched) {
-        return absl::FailedPreconditionError(
-            "the new cluster was opened to clients, and following again would overwrite its users and "
-            "roles. " +
-            ExplainSituation(seen.situation));
-      }
-    }
+    // A service that restarts must not make a cluster read-only that clients use by now.
+    if (side == Side::kNew && seen.situation.phase == Phase::kFinished)
+      return absl::InvalidArgumentError(ExplainSituation(seen.situation));
     renewers_[side].set_active(true);
     KW_MIGRATE_LET(revision, VerifyCopy(&clusters_[OtherSide(side)], copy, 0));
     // During the comparison, another trial may have adopted the cluster, and a cutover may have opened it.
@@ -91,14 +82,13 @@ class Trial {
     return absl::OkStatus();
   }
 
-  absl::Status Follow(const Observation& seen) {
+  void Follow(const Observation& seen) {
     const Situation& situation = seen.situation;
     for (const Side side : kSides) {
       metrics_.is_reachable[side] = seen.marks[side].has_value();
       if (seen.marks[side])
         renewers_[side].set_active(seen.marks[side]->is_copy || seen.marks[side]->is_fenced);
-      if (is_service_) Report(NameSide(side), std::string(seen.errors[side].message()));
-      if (!is_service_ && absl::IsFailedPrecondition(seen.errors[side])) return seen.errors[side];
+      Report(NameSide(side), std::string(seen.errors[side].message()));
     }
     const bool was_known = metrics_.situation.phase != Phase::kUnknown;
     if (situation.phase != Phase::kUnknown && std::exchange(metrics_.situation, situation) != situation) {
@@ -125,7 +115,7 @@ class Trial {
     if (has_copy) MeasureLag(seen);
     if (situation.phase == Phase::kCopyFenced && seen.marks[situation.primary]) CheckFencedCopy(seen);
     metrics_.is_replicating = false;
-    return session_ ? ReportSession(seen) : absl::OkStatus();
+    if (session_) ReportSession(seen);
   }
 
   void StartSession(const Situation& situation) {
@@ -217,7 +207,7 @@ class Trial {
     if (situation.primary == Side::kNew) keep_lease(migration::kWayBackExpectedLease, kNoteTtlBaseS);
   }
 
-  absl::Status ReportSession(const Observation& seen) {
+  void ReportSession(const Observation& seen) {
     const SessionProgress progress = session_->progress();
     const absl::Status& error = progress.error;
     Cluster* const copy = &probes_[OtherSide(session_primary_)];
@@ -229,7 +219,6 @@ class Trial {
     }
     if (seen.marks[OtherSide(session_primary_)] && (progress.was_writer || progress.has_stopped))
       StoreNotes(copy, progress).IgnoreError();
-    if (!is_service_ && (progress.has_stopped || absl::IsFailedPrecondition(error))) return error;
     if (progress.has_stopped) {
       Report("replication", absl::StrCat("Error: replication has stopped: ", error.message()));
     } else if (!error.ok() && !absl::IsCancelled(error)) {
@@ -241,14 +230,9 @@ class Trial {
     trusts_notes_ = trusts_notes_ || progress.is_writer;
     if (progress.is_writer && first_goal_ != 0 && progress.revision >= first_goal_ &&
         !std::exchange(has_caught_up_, true)) {
-      Announce(
-          absl::StrCat("Caught up at revision ", progress.revision, "; still replicating. ",
-                       is_service_ || session_primary_ == Side::kNew
-                           ? ExplainSituation({Phase::kFollowing, session_primary_})
-                           : "To switch over, run `keywayctl migrate cutover`, or stop the clients and run "
-                             "this command with --finish."));
+      Announce(absl::StrCat("Caught up at revision ", progress.revision, "; still replicating. ",
+                            ExplainSituation({Phase::kFollowing, session_primary_})));
     }
-    return absl::OkStatus();
   }
 
   // These notes let `migrate status` and a takeover work on any machine.
@@ -297,7 +281,6 @@ class Trial {
   Clusters probes_;
   BySide<LeaseRenewer> renewers_;
   const MigrationFlags& flags_;
-  const bool is_service_;
   MetricsServer server_;
   TrialMetrics metrics_;
   std::map<std::string, std::string> reports_;
@@ -318,7 +301,7 @@ class Trial {
 
 }  // namespace
 
-absl::Status RunTrial(Clusters* clusters, const MigrationFlags& flags, bool is_service) {
+absl::Status RunTrial(Clusters* clusters, const MigrationFlags& flags) {
   // Members start, join and move during a trial. A silent member must not hold up the trial's own loop.
   Clusters clones = {clusters->old_side.Clone(), clusters->new_side.Clone()};
   Worker discovery;
@@ -329,7 +312,7 @@ absl::Status RunTrial(Clusters* clusters, const MigrationFlags& flags, bool is_s
     }
     return true;
   });
-  return Trial(clusters, flags, is_service).Run();
+  return Trial(clusters, flags).Run();
 }
 
 }  // namespace keyway::ctl::migrate

@@ -204,7 +204,7 @@ absl::Status CheckSingleWriter(Clusters* clusters, const Observation& seen, bool
   const Marks& marks = *seen.marks[situation.copy()];
   if (!was_closed || marks.is_fenced) return status;
   KW_MIGRATE_LET(server, copy->Describe());
-  if (marks.is_copy && server.guards_copy) return status;
+  if (marks.is_copy && server.is_keyway) return status;
   return absl::DataLossError(absl::StrCat(
       "Both clusters accept writes. Stop ", copy->name(), ", or fence it with `keywayctl migrate ",
       marks.is_retired ? "end`" : "trial`", status.ok() ? "" : ". Also, ", status.message()));
