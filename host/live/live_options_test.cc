@@ -311,13 +311,6 @@ TEST(Overlay, IgnoringSettingsDestroysNothing) {
   }
 }
 
-TEST(Overlay, APluginWithoutLiveOptionsMayNeedAnUpgrade) {
-  OptionTable table = ReadTable(DemoSection(""));
-  EXPECT_EQ(FindNameFault(table, "demo.issuer").value_or("upgrade").find("upgrade"), std::string::npos);
-  for (NamedOption& entry : table) entry.liveness = Liveness::kRestart;
-  EXPECT_NE(FindNameFault(table, "demo.rules").value_or("").find("upgrade"), std::string::npos);
-}
-
 TEST(SettingsJson, ShowsEveryStoredSettingAndHidesPluginValuesFromOthers) {
   MemberSettings settings;
   settings.stored = {{"demo.rules", "['alice=root']"}, {"limits.future", "1"}, {"backup.every", "1h"}};

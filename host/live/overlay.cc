@@ -102,7 +102,7 @@ void ResolveDoubtfulMinutes(const std::string& stored, NamedOption* entry) {
                               " until you set it again, to ", count, "m or to ", count * 30, "d");
 }
 
-// Members of release 0.4.0 read fewer units and only one spelling of a choice, and must apply the same value.
+// Returns the canonical spelling of a size, a duration or a choice, which is what the cluster stores and lists.
 std::string NormalizeQuantity(NamedOption entry, const std::string& value) {
   if (entry.field == nullptr) return value;
   const OptionType::Kind kind = ParseOptionType(entry.field->type).value_or(OptionType{}).kind;
@@ -202,13 +202,8 @@ std::optional<std::string> FindNameFault(const OptionTable& table, const std::st
     const char* const step = entry->liveness == Liveness::kReload ? "reload" : "restart";
     const char* const reason = entry->option.is_secret ? "is a secret, and secrets cannot be cluster settings"
                                                        : "is not a cluster setting";
-    const bool may_be_old = entry->plugin && !entry->option.is_secret &&
-                            std::ranges::none_of(table, [&](const NamedOption& other) {
-                              return other.plugin == entry->plugin && other.liveness != Liveness::kRestart;
-                            });
-    return absl::StrCat(
-        name, " ", reason, ". Change it in each member's configuration file, and ", step, " the members",
-        may_be_old ? ". This plugin has no live options; an older plugin may need an upgrade" : "");
+    return absl::StrCat(name, " ", reason, ". Change it in each member's configuration file, and ", step,
+                        " the members");
   }
   std::vector<std::string> names;
   std::string suggestion;

@@ -287,13 +287,7 @@ void CheckPages(const MemberView& member, Diagnosis* diagnosis) {
       "Check that this machine can make HTTP requests to the member's client port, with a client certificate "
       "if the "
       "port requires one";
-  if (member.metrics.empty() && !member.OptionValues("api-etcd", "http_listen").empty()) {
-    diagnosis->AddUnchecked(
-        kMeasuredPromises, member.name(),
-        "serves its metrics only at the URLs in http_listen, so its disk, certificates and clock "
-        "were not checked",
-        "Upgrade all members. Release 0.7 and earlier do not report these metrics over gRPC");
-  } else if (member.metrics.empty()) {
+  if (member.metrics.empty()) {
     diagnosis->AddUnchecked(kMeasuredPromises, member.name(),
                             "provides no metrics, so its disk, certificates and clock were not checked" +
                                 (member.metrics_error.empty() ? "" : ": " + member.metrics_error),

@@ -118,9 +118,8 @@ void CheckDenials(const Survey& survey, Diagnosis* diagnosis) {
 void CheckFailures(const MemberView& member, Diagnosis* diagnosis) {
   const std::optional<RecentRequests> requests = CountRecentRequests(member);
   if (!requests.has_value()) {
-    return diagnosis->AddUnchecked({Promise::kRequests}, member.name(),
-                                   "runs an older release, which does not report its recent requests",
-                                   "Run `keywayctl doctor`, which measures them, or upgrade the member");
+    return diagnosis->AddUnchecked({Promise::kRequests}, member.name(), "does not report its recent requests",
+                                   "Run `keywayctl doctor`, which measures them");
   }
   if (requests->failed < std::max(kFailuresMin, kFailedShareMin * requests->total)) return;
   const std::string client = member.FindSuspect("failed_client");

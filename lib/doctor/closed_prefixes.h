@@ -15,7 +15,7 @@ namespace keyway::doctor {
 
 class ClosedPrefixMerger {
  public:
-  // Ignores a report without the list, such as that of an older release or for a caller who is no administrator.
+  // Ignores a report without the list, such as one for a caller who is no administrator.
   // Throws Json::exception if the report is malformed, and then adds nothing.
   void AddReport(uint64_t member_id, const Json& report);
   // Returns the prefixes in key order.

@@ -37,7 +37,7 @@ class ClosedPrefixesTest : public testing::Test {
 };
 
 TEST_F(ClosedPrefixesTest, AnUnusedPrefixIsOnlyANote) {
-  merger_.AddReport(3, Json::object());  // An older release has no such field.
+  merger_.AddReport(3, Json::object());  // A report may lack the field.
   AddReport(1, 20, {MakeRule("closed")});
   AddReport(2, 19, {MakeRule("closed")});
   EXPECT_EQ(TextOf(survey_), "");

@@ -97,8 +97,6 @@ void CheckConfiguration(const Survey& survey, Diagnosis* diagnosis) {
     NoteUnexpandedPaths(member, "", member.node_options, diagnosis);
     for (const keywaypb::PluginInfo& plugin : member.plugins)
       NoteUnexpandedPaths(member, plugin.section() + ".", plugin.options(), diagnosis);
-    // Older releases, which lack this metric, may have no settings to report.
-    if (!member.HasMetric("keyway_uptime_seconds")) continue;
     for (const keywaypb::MemberConfig& config : survey.settings.members()) {
       if (config.id() != member.member.id() || config.error().empty()) continue;
       diagnosis->AddUnchecked({Promise::kConfiguration}, member.name(),

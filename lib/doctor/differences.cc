@@ -123,7 +123,7 @@ void CheckDifferences(const Survey& survey, Diagnosis* diagnosis) {
   Comparisons all = CompareFiles(survey);
   const auto& settings = survey.settings.settings();
   for (const keywaypb::Setting& setting : settings) {
-    // Releases up to 0.5 report only those of the node's options that are settings.
+    // A caller without the role root sees the settings, but not the options of the files.
     if (std::ranges::none_of(all, [&](const auto& one) { return one.second.setting == setting.name(); }))
       all[setting.name()].setting = setting.name();
   }

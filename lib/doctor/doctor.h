@@ -85,7 +85,7 @@ struct Survey {
   std::vector<keywaypb::SiteStatus> sites;  // The primary site comes first.
   std::string inspection_error;             // Why a part of the survey is missing.
   bool is_partial = false;  // `members` leaves some members out, so the quorum cannot be judged.
-  keywaypb::ListSettingsResponse settings;        // It is empty for etcd and for releases without settings.
+  keywaypb::ListSettingsResponse settings;        // It is empty for etcd.
   std::vector<keywaypb::Finding> known_findings;  // Those of one member, which knows since when they exist.
   std::map<std::string, std::string> quota_prefixes;  // Printable, by rule ID. Only root can read them.
   std::vector<keywaypb::ClosedPrefixStatus> closed_prefixes;  // Only root can read these too.

@@ -77,12 +77,12 @@ TEST(Doctor, SettingThatCannotBeAppliedIsReportedAndOnlyRootSeesItsText) {
   EXPECT_FALSE(Has(hidden.settings.SerializeAsString(), "alice"));
 }
 
-TEST(Doctor, OldAndMalformedReportsHaveNoSettings) {
+TEST(Doctor, IncompleteAndMalformedReportsHaveNoSettings) {
   const Survey survey = SurveyOfReports({R"({"is_for_admin": true})", R"({"settings": 3})", "{"});
-  EXPECT_EQ(survey.settings.members(0).error(), "it runs an older release without settings");
+  EXPECT_EQ(survey.settings.members(0).error(), "its report is too large to include them");
   EXPECT_EQ(survey.settings.members(1).error(), "its report is malformed");
   EXPECT_EQ(survey.settings.members(2).error(), "its report is malformed");
-  EXPECT_EQ(TextOf(survey), "");
+  EXPECT_TRUE(Has(TextOf(survey), "did not report its settings")) << TextOf(survey);
 }
 
 TEST(Doctor, DamagedMemberIsNamedBeforeOneThatIsDownAndNobodyIsToBeRemoved) {
@@ -200,7 +200,9 @@ TEST(Doctor, WhatWillBreakIsFoundBeforeItDoes) {
        "keyway_tls_crl_next_update_timestamp_seconds{port=\"peer\"} " +
            before,
        "b has a revocation list past its next update"},
-      {"keyway_tls_certificate_expiry_timestamp_seconds{port=\"client\"} 9e9\n"
+      {"keyway_tls_certificate_renewal_due_timestamp_seconds{port=\"client\"} 8e9\n"
+       "keyway_tls_certificate_renewal_due_timestamp_seconds{port=\"peer\"} 1\n"
+       "keyway_tls_certificate_expiry_timestamp_seconds{port=\"client\"} 9e9\n"
        "keyway_tls_certificate_expiry_timestamp_seconds{port=\"peer\"} " +
            std::to_string(std::time(nullptr) + 10 * 86400 + 3600),
        "b has a certificate that expires in 10 days -> Replace the certificate files named in [auth]"},
@@ -224,7 +226,7 @@ TEST(Doctor, ReportsMembersThatRevokeDifferentCertificates) {
   };
   Survey survey = ThreeMembers();
   for (const size_t i : {0, 1}) survey.members[i].metrics.AddText(format_metrics(1, 17));
-  EXPECT_EQ(TextOf(survey), "");  // Member c runs a release without these metrics.
+  EXPECT_EQ(TextOf(survey), "");  // Member c has no TLS, and so lacks these metrics.
 
   survey.members[2].metrics.AddText(format_metrics(1, 18));
 

@@ -15,7 +15,6 @@ namespace {
 constexpr double kLastingSeconds = 4.5, kNotedSeconds = 300;
 constexpr double kElectionsMin = 4, kElectionWindowSeconds = 60;
 constexpr double kCrashesMin = 3, kStartsMin = 5, kSteadyUptimeSecondsMin = 30;
-constexpr double kLoginFailuresMin = 5, kLoginWindowSeconds = 15;
 constexpr char kStabilityAdvice[] =
     "List the incidents with `keywayctl events`. Check the network between the members, their disks and "
     "their CPUs";
@@ -105,23 +104,8 @@ void CheckRestarts(const MemberView& member, Diagnosis* diagnosis) {
   }
 }
 
-// Release 0.5 times no symptoms, and its recent requests leave out the logins that a plugin fails.
-void CheckLoginsOfOlderRelease(const MemberView& member, Diagnosis* diagnosis) {
-  if (member.HasMetric("keyway_client_troubles_total") ||
-      diagnosis->Has(Cause::kRequestsFailing, member.name()))
-    return;
-  const std::string streak = "keyway_auth_last_failure_streak";
-  const auto now_s = static_cast<double>(std::time(nullptr) + member.clock_ahead_s);
-  for (const std::string& plugin : member.metrics.ListLabels(streak, "plugin")) {
-    const Label label = {"plugin", plugin};
-    const double age_s = now_s - member.Count("keyway_auth_last_failure_timestamp_seconds", label);
-    if (std::abs(age_s) <= kLoginWindowSeconds && member.Count(streak, label) >= kLoginFailuresMin)
-      return diagnosis->Add(Cause::kRequestsFailing, member.name(), "fails logins", AdviseOnRequests(member));
-  }
-}
-
 void CheckElections(const Survey& survey, Diagnosis* diagnosis) {
-  // Scripts and alerts know elections among members that all keep running as requests_failing.
+  // Elections among members that all keep running are reported as requests_failing.
   const bool have_all_run = std::ranges::all_of(survey.members, [](const MemberView& member) {
     return member.Count("keyway_uptime_seconds") > kElectionWindowSeconds;
   });
@@ -143,7 +127,6 @@ void CheckOutcomes(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& member : survey.members) {
     for (const Symptom& symptom : kSymptoms) CheckSymptom(survey, member, symptom, diagnosis);
     CheckRestarts(member, diagnosis);
-    CheckLoginsOfOlderRelease(member, diagnosis);
   }
   CheckElections(survey, diagnosis);
 }

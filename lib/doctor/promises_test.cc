@@ -315,20 +315,6 @@ TEST_F(Promises, ALoginServiceThatKeepsFailingIsFound) {
   EXPECT_TRUE(Has(ListNotes(), "b failed requests, logins or watches during 20 s"));
 }
 
-TEST_F(Promises, AnOlderMembersLoginOutageIsFound) {
-  const auto add_failures = [&](size_t member, int count, int64_t age_s) {
-    AddMetric(member, "keyway_auth_last_failure_streak{plugin=\"webhook\"} " + std::to_string(count));
-    AddMetric(member, "keyway_auth_last_failure_timestamp_seconds{plugin=\"webhook\"} " +
-                          std::to_string(std::time(nullptr) - age_s));
-  };
-  add_failures(0, 1, 0);
-  add_failures(1, 40, 60);
-  add_failures(2, 40, 0);
-  EXPECT_EQ(ListCauses(), "requests_failing c");
-  AddMetric(2, "keyway_client_troubles_total 0");
-  EXPECT_EQ(ListCauses(), "");
-}
-
 TEST_F(Promises, RefusedCertificatesNeitherHideNorHideBehindAMembersOwnTrouble) {
   for (const size_t i : {0U, 1U}) AddTrouble(i, "failed_handshakes", 1, 20);
   AddTrouble(2, "failed_handshakes", 4, 1);
@@ -424,7 +410,7 @@ TEST_F(Promises, BlockingRulesAndLeaksAreFound) {
   EXPECT_EQ(Diagnose(survey_).findings[1].command(), "keywayctl disconnect --address=10.0.0.9");
 }
 
-TEST_F(Promises, AnOlderServersRequestsAreJudgedByTwoScrapes) {
+TEST_F(Promises, EtcdsRequestsAreJudgedByTwoScrapes) {
   MemberView& member = survey_.members[0];
   member.read_error = "";
   member.metrics = ParseMetrics("\ngrpc_server_handled_total{grpc_code=\"Unavailable\"} 500\n");
@@ -488,17 +474,10 @@ TEST_F(Promises, AMissingListOfPluginsIsNeverAPass) {
     EXPECT_EQ(FindState(promise), "could_not_run") << promise;
 }
 
-TEST_F(Promises, MetricsBehindASeparateHttpPortNeedAnUpgradeAndNoPlugin) {
-  survey_.members[0].metrics = {};
-  AddPlugin(0, "api", "api-etcd", "http_listen", "http://127.0.0.1:2382");
-  EXPECT_EQ(ListCauses(), "not_checked a");
-  EXPECT_TRUE(Diagnose(survey_).findings[0].advice().starts_with("Upgrade all members"));
-}
-
-TEST_F(Promises, AnOlderMemberIsUncheckedOnce) {
+TEST_F(Promises, AMemberThatLacksSeveralMetricsIsUncheckedOnce) {
   survey_.members[1].metrics = ParseMetrics("\nkeyway_is_read_replica 0\n");
   EXPECT_EQ(ListCauses(), "not_checked b");
-  EXPECT_TRUE(Has(TextOf(survey_), "linearizable read. It also runs an older release"));
+  EXPECT_TRUE(Has(TextOf(survey_), "linearizable read. It also does not report"));
   EXPECT_EQ(FindState("reads"), "could_not_run");
   EXPECT_EQ(FindState("requests"), "could_not_run");
 }

@@ -23,7 +23,7 @@ ReportParser::Configuration ReadConfiguration(const Json& fields) {
 Json ReportParser::Parse(uint64_t member_id, std::string_view report) {
   // A member writes these fields in a fixed order. Neither mark can occur in a JSON string, whose quotes are escaped.
   const size_t begin = report.find(R"(,"inventory":)"), end = report.find(R"(,"suspects":)", begin);
-  if (end == std::string_view::npos) {  // Older releases have no suspects.
+  if (end == std::string_view::npos) {  // A report leaves out the fields that would make it too large.
     Json whole = ParseShallowly(report);
     members_[member_id] = {"", ReadConfiguration(whole)};
     return whole;

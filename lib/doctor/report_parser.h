@@ -20,7 +20,7 @@ class ReportParser {
   struct Configuration {
     Plugins plugins;
     Options node_options;
-    nlohmann::json settings;  // It is null if the member's release has none.
+    nlohmann::json settings;  // It is null if the report has none.
   };
 
   // Returns the report without its configuration. Throws Json::exception if the report is malformed.

@@ -28,7 +28,7 @@ TEST(ReportParser, FollowsEachMembersFiguresAndConfiguration) {
   EXPECT_EQ(parser.GetConfiguration(2).plugins.at(0).id(), "two");
 }
 
-TEST(ReportParser, ReadsTheReportOfAnOlderRelease) {
+TEST(ReportParser, ReadsAReportWithoutItsLastFields) {
   ReportParser parser;
   EXPECT_EQ(parser.Parse(1, WriteReportWith(5, "one", "")).at("revision"), 5);
   EXPECT_EQ(parser.GetConfiguration(1).plugins.at(0).id(), "one");

@@ -15,8 +15,6 @@
 namespace keyway::doctor {
 namespace {
 
-// Releases up to 0.7 export no renewal time, so their certificates get the longest notice.
-constexpr double kCertificateNoticeSecondsMax = 30 * 86400;
 constexpr char kEncryptionPage[] = "/usr/share/doc/keyway/operate/encryption.md";
 
 bool IsLoopbackUrl(const std::string& text) {
@@ -64,7 +62,7 @@ std::optional<DueCertificate> FindDueCertificate(const MemberView& member, doubl
     const double expiry_s = member.Count(kExpiry, {"port", port});
     const double due_s =
         member.metrics.Sum("keyway_tls_certificate_renewal_due_timestamp_seconds", {"port", port})
-            .value_or(expiry_s - kCertificateNoticeSecondsMax);
+            .value_or(expiry_s);
     if (expiry_s > 0 && due_s <= now_s) due.push_back({expiry_s, ""});
   }
   return due.empty() ? std::nullopt : std::optional(std::ranges::min(due));
@@ -196,7 +194,7 @@ void CheckPlainListeners(const MemberView& member, Diagnosis* diagnosis) {
   }
 }
 
-// A revoked certificate works for as long as one member accepts it. Release 0.3.0 exports no such metrics.
+// A revoked certificate works for as long as one member accepts it.
 void CheckRevocations(const Survey& survey, const std::string& port, Diagnosis* diagnosis) {
   const Label label = {"port", port};
   std::map<std::string, std::string> groups;

@@ -80,7 +80,7 @@ void SettingsMerger::AddView(uint64_t member_id, std::string_view name, const Vi
   AddError(member_id, name, "");
   keywaypb::MemberConfig& member = members_.back();
   is_for_admin_ = is_for_admin_ && is_for_admin;
-  if (view.is_null()) return member.set_error("it runs an older release without settings");
+  if (view.is_null()) return member.set_error("its report is too large to include them");
   try {
     ReadMemberConfig(view, &member);
     ReadOptions(member_id, view);

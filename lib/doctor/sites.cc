@@ -158,14 +158,10 @@ std::set<std::string> ListUnlistedSites(const Survey& survey, const std::string&
 
 // An empty member asks only the nodes that its configuration names. See kernel/replica/membership/bootstrap_rule.h.
 void CheckBootstrap(const Survey& survey, const std::string& site, Diagnosis* diagnosis) {
-  std::set<std::string> members, unlisted, unchecked;
+  std::set<std::string> members, unlisted;
   for (const MemberView& member : survey.members) {
     if (member.site != site || !MayBootstrap(member)) continue;
     std::vector<std::string> urls = ListNodeOption(member, "cluster.members");
-    if (urls.empty()) {
-      unchecked.insert(member.name());
-      continue;
-    }
     for (std::string& url : ListNodeOption(member, "cluster.standby_peer_urls"))
       urls.push_back(std::move(url));
     // With state = "new", an empty member polls no peer.
@@ -173,12 +169,6 @@ void CheckBootstrap(const Survey& survey, const std::string& site, Diagnosis* di
     const std::set<std::string> sites = ListUnlistedSites(survey, site, urls);
     if (!sites.empty()) members.insert(member.name());
     unlisted.insert(sites.begin(), sites.end());
-  }
-  if (!unchecked.empty()) {
-    diagnosis->AddNote(NameSiteSubject(site),
-                       "has members of release 0.7 or earlier, which ask no standby before they bootstrap a "
-                       "cluster: " +
-                           Joined(unchecked, ", "));
   }
   if (members.empty()) return;
   diagnosis->Add(

@@ -57,15 +57,6 @@ TEST(SiteBootstrap, IsReportedUnlessTheMemberNamesTheOtherSiteOrOnlyJoins) {
   EXPECT_EQ(diagnose("existing", "cluster.join_only", "false"), "");
 }
 
-TEST(SiteBootstrap, AMemberOfAnEarlierReleaseGetsANote) {
-  Survey survey = MakeTwoSites();
-  SetNodeOption(survey.members.data(), "cluster.state", {"auto"});
-  const Report report = Diagnose(survey);
-  EXPECT_TRUE(report.findings.empty());
-  ASSERT_EQ(report.notes.size(), 1U);
-  EXPECT_TRUE(Has(report.notes[0], "ask no standby"));
-}
-
 TEST(SiteEpochs, ALeaderOfAnEarlierEpochIsASplitEvenIfThePromotedSiteHasNone) {
   Survey survey = MakeTwoSites();
   survey.members[0].status.set_raftterm(kTermAfterFailover);

@@ -27,7 +27,7 @@ void ExpectFinding(const std::string& metrics, const std::string& finding, const
   EXPECT_NE(findings[0].value("do", "").find(advice), std::string::npos) << findings;
 }
 
-TEST(DoctorThreadsTest, OlderMembersAndBackgroundWorkHaveNoFindings) {
+TEST(DoctorThreadsTest, MissingMetricsAndBackgroundWorkHaveNoFindings) {
   EXPECT_TRUE(DiagnoseMetrics("\nprocess_cpu_seconds_total 900").empty());
   EXPECT_TRUE(DiagnoseMetrics(FormatLoad("kw-core", 0.7, 0.1) + FormatLoad("kw-sweep", 1) +
                               FormatLoad("kw-backup-full", 1) + FormatLoad("kw-scan", 0.1, 0.9) +

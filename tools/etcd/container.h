@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The behavior that lets one container image replace both etcd's image and earlier Keyway images. etcd's image has no
+// The behavior that lets one container image serve the users of both etcd's image and Keyway's. etcd's image has no
 // entry point, so its users name a program or set ETCD_* variables. Users of Keyway's image pass keywayd's flags.
 // packaging/dist/image.py creates the paths that this code relies on.
 #pragma once

@@ -162,7 +162,7 @@ void TellCloseConnections(const Call& call, keywaypb::CloseConnectionsResponse* 
     } else {
       member->set_error(report.contains("is_unfinished")
                             ? "it was too busy to close them in time, and will do so later"
-                            : "it runs an older release, which cannot close connections");
+                            : "its report is malformed");
     }
   }
 }

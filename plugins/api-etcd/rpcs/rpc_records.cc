@@ -89,7 +89,7 @@ void AskRecorders(const keywayrecord::Query& query, Call* call) {
 std::string ReadRecorderAnswer(const kw_member_report& report, keywayrecord::Answer* out) {
   if (report.state != KW_REPORT_OK) return ExplainMissingReport(report);
   std::string_view answer = View(report.json);
-  if (!answer.starts_with(kRecordAnswer)) return "it runs an older release, which keeps no record";
+  if (!answer.starts_with(kRecordAnswer)) return "its record is malformed";
   answer.remove_prefix(kRecordAnswer.size());
   if (answer.empty()) return "its plugin flight-recorder is missing or disabled";
   return out->ParseFromArray(answer.data(), static_cast<int>(answer.size())) ? "" : "its record is malformed";

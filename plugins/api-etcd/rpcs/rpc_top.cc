@@ -81,7 +81,7 @@ void FillHoldings(const Rates& rates, keywaypb::Holdings* out) {
   out->set_leases(get_count(KW_USAGE_LEASES));
 }
 
-// A member of an older release sends fewer counts.
+// A stored record may have fewer counts.
 template <typename Counts>
 Rates ComputeRates(const Counts& counts, double seconds) {
   Rates rates = {};
@@ -125,7 +125,7 @@ std::string AddTopReport(const kw_member_report& report, keywaypb::MemberLoad* m
     const nlohmann::json parsed = nlohmann::json::parse(View(report.json));
     if (!parsed.at("is_for_admin").get<bool>()) return kDeniedByMember;
     *is_for_admin = true;
-    if (!parsed.contains("top")) return "it runs an older release, which has no ranking";
+    if (!parsed.contains("top")) return "its ranking is too large for a report";
     AddFigures(ReadTopField(parsed.at("top"), member), sum);
   } catch (const nlohmann::json::exception&) {
     return "its report is malformed";

@@ -177,10 +177,10 @@ def test_missing_records_are_explained(page, cluster):
     expect(find_card(page, "Requests")).to_be_visible()
 
     page.route(
-        "**/keyway/records", lambda route: route.fulfill(status=501, json={"code": 12, "message": "?"})
+        "**/keyway/records", lambda route: route.fulfill(status=500, json={"code": 13, "message": "unreadable"})
     )
     page.get_by_label("Period", exact=True).select_option("5m")
-    expect(page.locator(".past .notice")).to_contain_text("keeps no record of the past")
+    expect(page.locator(".past .notice")).to_contain_text("unreadable")
     expect(find_card(page, "Requests")).to_be_hidden()
     expect(find_card(page, "Members")).to_be_visible()
 

@@ -56,7 +56,7 @@ int RunClusterHistory(const Context& context, const Arguments& arguments) {
       errors.push_back(answer.endpoint + ": " +
                        (answer.code != kOk ? answer.error
                                            : "no history is reported. The member is waiting for its data, or "
-                                             "runs etcd or Keyway 0.4 or earlier"));
+                                             "runs etcd"));
       continue;
     }
     auto group = std::ranges::find(groups, history, &HistoryGroup::history);

@@ -83,7 +83,7 @@ int ShowVersionState(const Context& context, const VersionState& state) {
   });
 }
 
-// Calls the endpoints in turn, because a member of release 0.1 does not have the RPC, and a learner refuses it.
+// Calls the endpoints in turn, because a learner refuses the RPC.
 template <typename Request>
 int CallUpgradedMember(const Context& context, const Method<Request, VersionState>& method,
                        const Request& request, VersionState* state) {
@@ -98,9 +98,7 @@ int CallUpgradedMember(const Context& context, const Method<Request, VersionStat
     if (std::ranges::find(errors, client.error()) == errors.end()) errors.push_back(client.error());
   }
   if (!errors.empty()) return Fail(code, Joined(errors, "; "));
-  return Fail(kError,
-              "no endpoint reports a cluster version: they run Keyway 0.1, which is cluster version 1, or "
-              "etcd. Add an upgraded member to --endpoints");
+  return Fail(kError, "no endpoint reports a cluster version, because they run etcd");
 }
 
 int RunClusterVersion(const Context& context, bool is_serializable, const Arguments& arguments) {

@@ -239,7 +239,7 @@ std::vector<const MemberView*> ListCurrentMembers(const Survey& survey) {
   return views;
 }
 
-// Fills in `settings`. One member collects them from all others, unless it is etcd or an older release.
+// Fills in `settings`. One member collects them from all others, unless it is etcd.
 void ReadSettings(const Context& context, Survey* out) {
   std::string error;
   for (const MemberView* view : ListCurrentMembers(*out)) {

@@ -139,9 +139,6 @@ int RunTop(const Context& context, const TopFlags& flags, const Arguments& argum
   while (true) {
     keywaypb::TopResponse top;
     if (const int code = client.Call(kTop, request, &top); code != kOk) return FailLimitsCall(code, client);
-    if (flags.period.is_given() && top.until_ms() == 0) {
-      return Fail(kError, "the server is an older release of Keyway, which keeps no record of the past");
-    }
     const int code = Show(context, top, [&] {
       if (flags.repeats && isatty(STDOUT_FILENO) != 0) Print("\x1b[H\x1b[2J");  // Clears the screen.
       PrintTop(context.flags, top);

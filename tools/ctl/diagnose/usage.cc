@@ -66,8 +66,8 @@ int CountKeys(Client* client, const UsageFlags& flags, const keywaypb::PrefixRul
   return client->Keep(rpc->status());
 }
 
-// Adds the old versions of each group, also of those whose keys are all deleted. etcd and releases up to 0.4 cannot tell
-// them, so this adds nothing there.
+// Adds the old versions of each group, also of those whose keys are all deleted. etcd cannot tell them, so this
+// adds nothing there.
 int CountHistory(Client* client, const UsageFlags& flags, Groups* groups) {
   constexpr uint32_t kEntriesPerPage = 1000;
   keywaypb::ListKeysRequest request;
@@ -84,7 +84,6 @@ int CountHistory(Client* client, const UsageFlags& flags, Groups* groups) {
         return status == KW_UNIMPLEMENTED || status == KW_INVALID_ARGUMENT ? kOk : code;
       }
       for (const keywaypb::KeyEntry& entry : page.entries()) {
-        if (entry.history_versions() == 0) return kOk;
         const std::string group = GroupOf(entry.key(), flags);
         if (entry.is_prefix() && group != GroupOf(entry.key() + "x" + flags.separator, flags)) {
           prefixes.push_back(entry.key());

@@ -101,7 +101,7 @@ int PrintPages(const Context& context, const BrowseFlags& flags,
     keywaypb::KeysResponse page;
     if (const int code = client.Call(method, request, &page); code != kOk) {
       if (client.status().code != KW_UNIMPLEMENTED) return client.Report(code);
-      return Fail(code, client.endpoint() + " cannot list or search keys. This needs Keyway 0.3 or later.");
+      return Fail(code, client.endpoint() + " cannot list or search keys, because it runs etcd");
     }
     entries_left -= page.entries_size();
     budget_left -= page.examined();

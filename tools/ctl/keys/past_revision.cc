@@ -50,7 +50,7 @@ Fault FindPastRevision(Client* client, uint64_t time_us, bool is_local, PastRevi
   keywaypb::RevisionTimesResponse response;
   if (const int code = client->Call(kRevisionTimes, request, &response); code != kOk) {
     if (client->status().code != KW_UNIMPLEMENTED) return {code, client->ErrorWithSilentMembers()};
-    *out = {0, client->endpoint() + " keeps no times of revisions, because it runs etcd or an older Keyway"};
+    *out = {0, client->endpoint() + " keeps no times of revisions, because it runs etcd"};
     return {};
   }
   *out = {response.revision(), ""};

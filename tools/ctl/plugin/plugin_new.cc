@@ -94,8 +94,7 @@ int Make(const std::string& kind, const std::string& name, const NewFlags& flags
   if (!fs::create_directory(name))
     return Fail(kError, name + " already exists: choose another name or remove it");
   const std::string id = absl::StrReplaceAll(name, {{"-", "_"}, {".", "_"}});
-  const Words words = {
-      {"@NAME@", name}, {"@ID@", id}, {"PLUGIN_ID", id}, {"@KIND@", kind}, {"@SDK@", prefix.string()}};
+  const Words words = {{"@NAME@", name}, {"@ID@", id}, {"PLUGIN_ID", id}, {"@KIND@", kind}};
   Fill(templates / "common", false, name, words);
   Fill(templates / "common" / flags.language, true, name, words);
   Fill(templates / kind / flags.language, true, name, words);

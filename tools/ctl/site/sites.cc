@@ -113,10 +113,8 @@ std::vector<ClusterSide> FindSides(const Context& context, const std::string& fi
 int InspectSites(Client* client, keywaypb::InspectClusterResponse* cluster) {
   cluster->Clear();
   const int code = client->Call(kInspectSites, keywaypb::InspectClusterRequest(), cluster);
-  if (code != kOk && client->status().code == KW_UNIMPLEMENTED) {
-    return Fail(kError,
-                client->endpoint() + " does not support sites: it runs etcd or an earlier Keyway release");
-  }
+  if (code != kOk && client->status().code == KW_UNIMPLEMENTED)
+    return Fail(kError, client->endpoint() + " does not support sites, because it runs etcd");
   if (code != kOk) return client->Report(code);
   if (!cluster->sites().empty()) return kOk;
   return Fail(kError,

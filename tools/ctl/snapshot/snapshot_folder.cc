@@ -118,7 +118,7 @@ void PrintListedFiles(const Context& context, const BackupFolder& folder) {
     const std::optional<continuous::ChainLabel> label = continuous::ParseChainLabel(file.name);
     if (label && label->period_s == 0) scheduled_chains.insert(label->chain);
   }
-  // The names of a chain start with its random ID, but scripts expect the newest backup last.
+  // The names of a chain start with its random ID, but the newest backup must come last.
   std::vector<BackupPlace::File> files = folder.listing;
   std::erase_if(files, [&](const BackupPlace::File& file) {
     const std::optional<continuous::SegmentName> segment = continuous::ParseSegmentName(file.name);

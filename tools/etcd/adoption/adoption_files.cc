@@ -32,16 +32,11 @@ constexpr char kSealText[] =
     "outdated.\n"
     "To return to etcd, follow \"Migrate from etcd\" in Keyway's manual.\n";
 
-// Release 0.6 requires all these fields, although it uses only some after the commit.
 nlohmann::json EncodeRecord(const AdoptionRecord& record) {
   const nlohmann::json source = {{"cluster_id", record.cluster_id},
                                  {"member_id", record.source_id},
                                  {"applied_index", record.etcd_index},
-                                 {"last_write_index", record.etcd_index},
-                                 {"commit_index_max", record.etcd_index},
-                                 {"members", record.members},
-                                 {"has_imported", false},
-                                 {"is_sealed", false}};
+                                 {"members", record.members}};
   nlohmann::json json = {{"phase", record.phase},
                          {"member_id", record.member_id},
                          {"source", source},

@@ -48,7 +48,7 @@ struct Report {
   uint64_t verified_import = 0;  // The ID of the import that fits this member's disk and quota.
   std::string obstacle = {};     // Why this member gives up.
   bool is_sealed = false;        // etcd refuses the directory, so the copy cannot change.
-  std::string token = {};        // The member's --initial-cluster-token. Release 0.7 reports none.
+  std::string token = {};        // The member's --initial-cluster-token.
 };
 using Reports = std::map<uint64_t, Report>;  // By member ID.
 

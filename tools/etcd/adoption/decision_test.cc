@@ -79,7 +79,7 @@ TEST(AdoptionDecision, TheClusterTakesTheVotersMostCommonSecretToken) {
   EXPECT_EQ(choose({"s3cr3t", "etcd-cluster", "etcd-cluster", ""}), "s3cr3t");
   EXPECT_EQ(choose({"s3cr3t", "s3cr3t", "0th3r", "0th3r"}), "s3cr3t");
   EXPECT_EQ(choose({"s3cr3t", "0th3r", "th1rd", "s3cr3t"}), "th1rd");
-  EXPECT_EQ(choose({"", "", "etcd-cluster", "s3cr3t"}), "etcd-cluster") << "release 0.7 reports no token";
+  EXPECT_EQ(choose({"", "", "etcd-cluster", "s3cr3t"}), "etcd-cluster") << "an empty token is never chosen";
 }
 
 // Lets the members act until they can only wait, seal or refuse. `digests` are those of their keys.

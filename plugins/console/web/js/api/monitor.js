@@ -136,10 +136,7 @@ export const listMembers = () =>
 export const findServingMember = () =>
   listMembers().find((report) => report.member.ID === monitor.report?.header?.member_id);
 
-/**
- * Releases up to 0.4 send no checks, so their lack of findings verifies nothing.
- * @param {ClusterReport} report
- */
+/** @param {ClusterReport} report */
 export const isVerified = ({ checks = [], findings = [], alarms = [] }) =>
   checks.length > 0 &&
   checks.every(({ state }) => state === "verified") &&

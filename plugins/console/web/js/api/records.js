@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads the members' flight records. recorder.proto defines the messages.
 import { parseDurationMs } from "../lib/period.js";
-import { call, Code, hasCode } from "./http.js";
+import { call } from "./http.js";
 
 /** @import { Period } from "../lib/period.js" */
 /**
@@ -48,12 +48,7 @@ export function toPeriodFields(period) {
  * @param {AbortSignal} signal
  */
 export async function readRecords(request, signal) {
-  try {
-    return /** @type {Records} */ (await call("keyway/records", request, { signal }));
-  } catch (error) {
-    if (!hasCode(error, Code.UNIMPLEMENTED)) throw error;
-    throw new Error("this member's release keeps no record of the past. Upgrade it", { cause: error });
-  }
+  return /** @type {Records} */ (await call("keyway/records", request, { signal }));
 }
 
 /** @param {MemberRecord} member */

@@ -24,7 +24,7 @@ export class RevisionTimes {
 
   /**
    * Requests the times that it has not requested before, and returns whether it has learned one. It never fails, because a
-   * view is complete without times, and a member of an earlier release has none.
+   * view is complete without times.
    * @param {bigint[]} revisions
    * @param {AbortSignal} signal
    */

@@ -58,11 +58,7 @@ const LISTS = [
  * @param {AbortSignal} signal
  */
 export async function fetchRanking(request, signal) {
-  const ranking = /** @type {Ranking} */ (await call("keyway/top", request, { signal }));
-  // Releases up to 0.4 ignore the period, and return the present load.
-  if (request.since_ms && !ranking.until_ms)
-    throw new Error("this member's release keeps no record of the past. Upgrade it");
-  return ranking;
+  return /** @type {Ranking} */ (await call("keyway/top", request, { signal }));
 }
 
 /** @param {Consumer} consumer */

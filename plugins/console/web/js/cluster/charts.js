@@ -35,7 +35,7 @@ const toPoints = ({ since_ms, step_ms }, values) =>
     value >= 0 ? { timeMs: Number(since_ms ?? 0) + (i + 0.5) * Number(step_ms), value } : [],
   );
 
-/** @type {(records: Records) => Series[] | null} Returns null for errors from release 0.5, which recorded no cause. */
+/** @type {(records: Records) => Series[] | null} Returns null if the stored records have errors without a cause. */
 function listErrorsByCause(records) {
   for (const member of records.members ?? []) {
     const known = listValues(member, "failed_per_second");

@@ -114,12 +114,6 @@ function renderFinding({ member = "", finding = "", advice = "", name, severity,
 
 /** @param {Check[]} checks */
 function renderChecks(checks) {
-  if (checks.length === 0)
-    return h(
-      "p",
-      { class: "muted padded" },
-      "This member's release looks only for known problems, and verifies nothing.",
-    );
   const groups = CHECK_STATES.map(([state, label, tone]) => ({
     label,
     tone,

@@ -56,8 +56,6 @@ async function loadHistory(prefix, signal) {
       { limit: PAGE_ENTRIES, start, history: true },
       signal,
     );
-    // An older server ignores the field, and lists the live keys.
-    if (entries.some(({ count }) => count > 0)) break;
     for (const entry of entries) history.set(toLatin1(entry.key), entry);
     start = next;
   } while (start && history.size < ROUND_ENTRIES);
