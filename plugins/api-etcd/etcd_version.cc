@@ -51,9 +51,7 @@ std::string OneMinorBelow(std::string_view version) {
 
 std::string DowngradeTarget(const kw_reply& reply) {
   const kw_status* const status = reply.status;
-  if (status == nullptr || status->size < offsetof(kw_status, downgrade) + sizeof(status->downgrade))
-    return "";
-  return status->downgrade.len == 0 ? "" : std::string(View(status->downgrade)) + ".0";
+  return status == nullptr || status->downgrade.len == 0 ? "" : std::string(View(status->downgrade)) + ".0";
 }
 
 }  // namespace keyway::api_etcd

@@ -105,10 +105,6 @@ class ApiPlugin {
     server_.kernel = HostService<kw_kernel>(host, KW_KERNEL);
     if (server_.kernel == nullptr)
       return Fail(error, KW_FAILED_PRECONDITION, "the host does not provide the service keyway.kernel/1");
-    if (server_.kernel->size < sizeof(kw_kernel)) {
-      return Fail(error, KW_FAILED_PRECONDITION,
-                  "keywayd is older than this plugin. Install both from the same release.");
-    }
     server_.state = server_.kernel->state(host);
     server_.exposition = HostService<kw_exposition>(host, KW_EXPOSITION);
     server_.identity = HostService<kw_identity>(host, KW_IDENTITY);

@@ -64,9 +64,7 @@ struct Server {
   // Returns whether this member is a learner that refuses most RPCs, as etcd's learners do. A read replica is not.
   bool is_learner() const {
     if (__atomic_load_n(&state->is_learner, __ATOMIC_ACQUIRE) == 0) return false;
-    const bool is_known =
-        state->size >= offsetof(kw_node_state, is_read_replica) + sizeof(state->is_read_replica);
-    if (is_known && __atomic_load_n(&state->is_read_replica, __ATOMIC_ACQUIRE) != 0) return false;
+    if (__atomic_load_n(&state->is_read_replica, __ATOMIC_ACQUIRE) != 0) return false;
     // A read replica may have been promoted between the two loads.
     return __atomic_load_n(&state->is_learner, __ATOMIC_RELAXED) != 0;
   }
@@ -74,8 +72,7 @@ struct Server {
   bool is_serving() const { return __atomic_load_n(&state->serving, __ATOMIC_RELAXED) != 0; }
   // Returns the KW_IMPAIRED_ constant.
   uint64_t impairment() const {
-    const bool is_known = state->size >= offsetof(kw_node_state, impairment) + sizeof(state->impairment);
-    const uint64_t reason = is_known ? __atomic_load_n(&state->impairment, __ATOMIC_RELAXED) : 0;
+    const uint64_t reason = __atomic_load_n(&state->impairment, __ATOMIC_RELAXED);
     // The kernel stores the two fields one after the other, and `serving` decides when the start has ended.
     if (reason != KW_IMPAIRED_NONE && reason != KW_IMPAIRED_STARTING) return reason;
     return is_serving() ? KW_IMPAIRED_NONE : KW_IMPAIRED_STARTING;
@@ -93,26 +90,11 @@ struct Server {
   bool is_healthy() const {
     return is_serving() && (impairment() == KW_IMPAIRED_NONE || !redirects_clients());
   }
-  bool is_loading() const {
-    const bool is_known = state->size >= offsetof(kw_node_state, loading) + sizeof(state->loading);
-    return is_known && __atomic_load_n(&state->loading, __ATOMIC_ACQUIRE) != 0;
-  }
-  bool is_safe_to_stop() const {
-    const bool is_known = state->size >= offsetof(kw_node_state, safe_to_stop) + sizeof(state->safe_to_stop);
-    return is_known && __atomic_load_n(&state->safe_to_stop, __ATOMIC_RELAXED) != 0;
-  }
-  bool is_corrupt() const {
-    const bool is_known = state->size >= offsetof(kw_node_state, corrupt) + sizeof(state->corrupt);
-    return is_known && __atomic_load_n(&state->corrupt, __ATOMIC_RELAXED) != 0;
-  }
-  bool has_no_space() const {
-    const bool is_known = state->size >= offsetof(kw_node_state, no_space) + sizeof(state->no_space);
-    return is_known && __atomic_load_n(&state->no_space, __ATOMIC_RELAXED) != 0;
-  }
-  bool is_short_of_memory() const {
-    const bool is_known = state->size >= offsetof(kw_node_state, short_of_memory) + sizeof(state->short_of_memory);
-    return is_known && __atomic_load_n(&state->short_of_memory, __ATOMIC_RELAXED) != 0;
-  }
+  bool is_loading() const { return __atomic_load_n(&state->loading, __ATOMIC_ACQUIRE) != 0; }
+  bool is_safe_to_stop() const { return __atomic_load_n(&state->safe_to_stop, __ATOMIC_RELAXED) != 0; }
+  bool is_corrupt() const { return __atomic_load_n(&state->corrupt, __ATOMIC_RELAXED) != 0; }
+  bool has_no_space() const { return __atomic_load_n(&state->no_space, __ATOMIC_RELAXED) != 0; }
+  bool is_short_of_memory() const { return __atomic_load_n(&state->short_of_memory, __ATOMIC_RELAXED) != 0; }
   // Returns the number of connections that can cause a memory shortage. By default, they take an eighth of the limit.
   size_t many_connections() const {
     // A plain connection takes half of this, and TLS adds the rest.

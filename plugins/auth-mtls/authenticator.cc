@@ -367,8 +367,7 @@ void Authenticator::Answer(const Question& question) {
     return Complete(question.completion, KW_OK);
   }
   // The host first asks only for a verification if other authenticators can name the user.
-  const bool has_successors =
-      question.evidence->size > offsetof(kw_evidence, remaining) && question.evidence->remaining != 0;
+  const bool has_successors = question.evidence->remaining != 0;
   if (!has_successors || verdict.refusal != tls::Refusal::kNoIdentity) {
     port->refusals[static_cast<size_t>(verdict.refusal)].Add();
   }

@@ -25,9 +25,7 @@ constexpr const char* kOverloaded =
     "too many authentication requests are waiting. Retry later, or give the member more CPUs.";
 
 // The last authenticator of a chain counts and logs what it does not know. An earlier one passes it on.
-bool IsLastOfChain(const kw_evidence& evidence) {
-  return evidence.size <= offsetof(kw_evidence, remaining) || evidence.remaining == 0;
-}
+bool IsLastOfChain(const kw_evidence& evidence) { return evidence.remaining == 0; }
 
 bool Write(std::string_view name, kw_principal* out) {
   if (name.size() > sizeof out->name) return false;
@@ -266,8 +264,7 @@ int32_t Authenticator::AnswerToken(const kw_evidence& evidence, kw_principal* ou
   }
   out->shown_at = user.revision;
   out->holds_ns = user.holds_ns;
-  if (out->size > offsetof(kw_principal, lifetime_ns) && user.lifetime_ns != 0)
-    out->lifetime_ns = user.lifetime_ns;
+  if (user.lifetime_ns != 0) out->lifetime_ns = user.lifetime_ns;
   return KW_OK;
 }
 

@@ -26,8 +26,12 @@ constexpr kw_authenticator kTable = {
 
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};
-constexpr kw_descriptor kDescriptor = Describe<Authenticator>(
-    {"auth-password", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kOptionFields);
+constexpr kw_descriptor kDescriptor = [] {
+  kw_descriptor descriptor = Describe<Authenticator>(
+      {"auth-password", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kOptionFields);
+  descriptor.abi_minor = KW_ABI_MINOR;
+  return descriptor;
+}();
 
 }  // namespace
 

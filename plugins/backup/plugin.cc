@@ -241,7 +241,7 @@ constexpr kw_live_option kLiveOptions[] = {{"every", KW_LIVE_CLUSTER},
 constexpr kw_descriptor kDescriptor = [] {
   kw_descriptor descriptor = Describe<BackupPlugin>({"backup", "0.8.0", "Apache-2.0", "beta"}, kProvides, kNeeds,
                                                     kFields, kLiveOptions);
-  descriptor.abi_minor = 6;
+  descriptor.abi_minor = KW_ABI_MINOR;
   return descriptor;
 }();
 

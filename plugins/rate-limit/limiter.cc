@@ -255,8 +255,7 @@ int32_t Limiter::AdmitRequest(const kw_admission_query& query, kw_admission_verd
 
 void Limiter::ChargeResponse(const kw_admission_cost& cost) {
   if (!IsDataRequest(*cost.request)) return;
-  const bool has_rewritten_bytes = cost.size > offsetof(kw_admission_cost, rewritten_bytes);
-  const uint64_t bytes = cost.response_bytes + (has_rewritten_bytes ? cost.rewritten_bytes : 0);
+  const uint64_t bytes = cost.response_bytes + cost.rewritten_bytes;
   const bool is_rejected = cost.code == KW_PERMISSION_DENIED || cost.code == KW_UNAUTHENTICATED ||
                            cost.code == KW_INVALID_ARGUMENT;
   if (!is_rejected && !has_byte_rates_.load(std::memory_order_relaxed)) return;

@@ -73,7 +73,7 @@ constexpr kw_config_field kFields[] = {
 constexpr kw_descriptor kDescriptor = [] {
   kw_descriptor descriptor =
       Describe<RateLimitPlugin>({"rate-limit", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
-  descriptor.abi_minor = 4;
+  descriptor.abi_minor = KW_ABI_MINOR;
   return descriptor;
 }();
 

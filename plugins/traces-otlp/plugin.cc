@@ -244,8 +244,12 @@ constexpr kw_config_field kFields[] = {
     {"queue_requests", "int(1..1000000)", "8192",
      "Number of traced requests that may wait for the collector. Further ones are dropped."},
 };
-constexpr kw_descriptor kDescriptor =
-    Describe<TracesPlugin>({"traces-otlp", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+constexpr kw_descriptor kDescriptor = [] {
+  kw_descriptor descriptor = Describe<TracesPlugin>(
+      {"traces-otlp", "0.8.0", "Apache-2.0", "stable"}, kProvides, kNeeds, kFields);
+  descriptor.abi_minor = KW_ABI_MINOR;
+  return descriptor;
+}();
 
 }  // namespace
 }  // namespace keyway::traces_otlp

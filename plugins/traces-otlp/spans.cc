@@ -47,10 +47,7 @@ void OpenSpan(const Span& span, std::string* out) {
   out->append("\",\"endTimeUnixNano\":\"").append(std::to_string(span.end_ns)).append("\"");
 }
 
-bool HasLogTimes(const kw_observed& request) {
-  const bool is_known = request.size >= offsetof(kw_observed, log_end_ns) + sizeof request.log_end_ns;
-  return is_known && request.log_end_ns > request.log_begin_ns;
-}
+bool HasLogTimes(const kw_observed& request) { return request.log_end_ns > request.log_begin_ns; }
 
 std::string NewId(uint64_t (*draw)()) {
   std::string id;

@@ -129,8 +129,7 @@ class EtcdFile {
     add(reply.alarms, reply.alarm_count);
     add(chunk.users, chunk.user_count);
     add(chunk.roles, chunk.role_count);
-    const bool has_rules = chunk.size >= offsetof(kw_snapshot, rule_count) + sizeof(size_t);
-    if (has_rules) add(chunk.rules, chunk.rule_count);
+    add(chunk.rules, chunk.rule_count);
     if (chunk.auth_revision != 0) SetAuth(chunk.is_auth_enabled != 0, chunk.auth_revision);
   }
   // Begins the output of a file that was constructed without a layout. It must have everything but its records, which
@@ -198,8 +197,7 @@ class EtcdFile {
     const bool has_compaction = snapshot.compact_revision != 0;
     if (has_compaction && snapshot.is_compacted != 0) writer_.Add("finishedCompactRev", compacted);
     if (!nonce_.empty()) writer_.Add("keywayChain", nonce_);
-    const bool has_version = snapshot.size >= offsetof(kw_snapshot, cluster_version) + sizeof(uint64_t);
-    if (has_version && snapshot.cluster_version > 1) {
+    if (snapshot.cluster_version > 1) {
       writer_.Add(kClusterVersionKey, std::to_string(snapshot.cluster_version));
     }
     writer_.Add(kFormatKey, std::to_string(kFormat));

@@ -69,24 +69,20 @@ size_t ReplyBytes(const kw_reply& reply) {
     for (size_t i = 0; i < listing->entry_count; ++i)
       bytes += sizeof(kw_key_entry) + listing->entries[i].key.len;
   }
-  if (reply.size >= sizeof(kw_reply) && reply.times != nullptr) {
-    bytes += reply.times->entry_count * sizeof(kw_revision_time);
-  }
-  if (reply.size >= sizeof(kw_reply) && reply.reload != nullptr) {
+  if (reply.times != nullptr) bytes += reply.times->entry_count * sizeof(kw_revision_time);
+  if (reply.reload != nullptr) {
     const kw_reload_info& reload = *reply.reload;
     bytes += TextsBytes(reload.applied, reload.applied_count) +
              TextsBytes(reload.needs_restart, reload.needs_restart_count) +
              TextsBytes(reload.warnings, reload.warning_count);
   }
-  if (reply.size >= sizeof(kw_reply)) {
-    for (size_t i = 0; i < reply.rule_count; ++i) {
-      bytes += sizeof(kw_rule) + reply.rules[i].name.len + reply.rules[i].value.len;
-    }
-    for (size_t i = 0; i < reply.quota_count; ++i) {
-      const kw_quota& quota = reply.quotas[i];
-      bytes += sizeof quota + quota.usage.prefix.len;
-      for (size_t j = 0; j < quota.child_count; ++j) bytes += sizeof(kw_prefix_usage) + quota.children[j].prefix.len;
-    }
+  for (size_t i = 0; i < reply.rule_count; ++i) {
+    bytes += sizeof(kw_rule) + reply.rules[i].name.len + reply.rules[i].value.len;
+  }
+  for (size_t i = 0; i < reply.quota_count; ++i) {
+    const kw_quota& quota = reply.quotas[i];
+    bytes += sizeof quota + quota.usage.prefix.len;
+    for (size_t j = 0; j < quota.child_count; ++j) bytes += sizeof(kw_prefix_usage) + quota.children[j].prefix.len;
   }
   for (size_t i = 0; i < reply.member_count; ++i) {
     if (reply.reports != nullptr) bytes += reply.reports[i].json.len;

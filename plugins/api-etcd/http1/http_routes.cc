@@ -425,8 +425,7 @@ void HttpQuery::Metrics(bool takes_gzip) {
 
 void HttpQuery::Plugins() {
   const kw_kernel* const kernel = io_->server().kernel;
-  constexpr size_t kEnd = offsetof(kw_kernel, plugins) + sizeof(kernel->plugins);
-  if (kernel->size < kEnd || kernel->plugins == nullptr) return Respond(NotFound());
+  if (kernel->plugins == nullptr) return Respond(NotFound());
   HttpResponse response;
   response.content_type = "application/json";
   kw_writer writer = {&response.body, &AppendToString};

@@ -174,8 +174,7 @@ void TellStatus(const Call& call, pb::StatusResponse* out) {
   out->set_raftterm(status.raft_term);
   out->set_raftappliedindex(status.raft_applied_index);
   out->set_islearner(status.is_learner != 0);
-  if (call.response_options != nullptr && status.size >= offsetof(kw_status, history) + sizeof status.history)
-    out->set_history(std::string(View(status.history)));
+  if (call.response_options != nullptr) out->set_history(std::string(View(status.history)));
   for (size_t i = 0; i < status.error_count; ++i) out->add_errors(std::string(View(status.errors[i])));
   pb::DowngradeInfo* const downgrade = out->mutable_downgradeinfo();
   if (const std::string target = DowngradeTarget(*call.reply); !target.empty()) {

@@ -37,7 +37,7 @@ void FillFailoverResponse(const kw_reply& reply, keywaypb::FailoverResponse* out
   out->set_compact_revision(info.compact_revision);
   out->set_is_fenced(info.is_fenced != 0);
   out->set_has_data(info.has_data != 0);
-  out->set_awaits_space(info.size > offsetof(kw_failover_info, awaits_space) && info.awaits_space != 0);
+  out->set_awaits_space(info.awaits_space != 0);
   out->set_primary_site(std::string(View(reply.primary_site)));
 }
 

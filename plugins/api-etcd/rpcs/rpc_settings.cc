@@ -51,7 +51,7 @@ void AskReload(const keywaypb::ReloadRequest& /*from*/, Call* call) {
 }
 
 void TellReload(const Call& call, keywaypb::ReloadResponse* out) {
-  if (call.reply->size < sizeof(kw_reply) || call.reply->reload == nullptr) return;
+  if (call.reply->reload == nullptr) return;
   const kw_reload_info& info = *call.reply->reload;
   for (const kw_slice name : std::span(info.applied, info.applied_count))
     out->add_applied(std::string(View(name)));

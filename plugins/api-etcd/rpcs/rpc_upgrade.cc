@@ -14,7 +14,7 @@ void AskClusterVersion(const keywaypb::ClusterVersionRequest& from, Call* call) 
 }
 
 void TellClusterVersion(const Call& call, keywaypb::ClusterVersionResponse* out) {
-  if (call.reply->size < sizeof(kw_reply) || call.reply->versions == nullptr) return;
+  if (call.reply->versions == nullptr) return;
   const kw_versions& versions = *call.reply->versions;
   out->set_cluster_version(versions.cluster_version);
   out->set_target_version(versions.target_version);
