@@ -31,7 +31,9 @@ def main() -> int:
     record.write_entries(recorded | current)
     for entry in sorted(current - recorded):
         print(f"recorded: {entry}")
-    problems = [f"{entry} is recorded, but gone: {record.REMOVAL_ADVICE}" for entry in sorted(recorded - current)]
+    problems = [
+        f"{entry} is recorded, but gone: {record.REMOVAL_ADVICE}" for entry in sorted(recorded - current)
+    ]
     problems += [
         f"{entry} has no description: add one to {pages.DESCRIPTIONS_PATH.relative_to(ROOT)}"
         for entry in pages.list_undescribed(interface)
