@@ -16,7 +16,7 @@ namespace keyway::raft {
 using NodeId = uint64_t;  // 0: none.
 
 // Each failover to a standby site begins an epoch, which is the upper half of all its terms. The upper 16 bits of an
-// epoch count the failovers, and the lower 16 bits tell sites apart. See docs/adr/0036.
+// epoch count the failovers, and the lower 16 bits tell sites apart. See docs/adr/0038.
 constexpr uint64_t EpochOf(uint64_t term) { return term >> 48 == 0 ? 0 : term >> 32; }
 constexpr uint64_t FirstTermOf(uint64_t epoch) { return epoch << 32; }
 constexpr uint64_t NextEpoch(uint64_t epoch, uint16_t site_hash) { return ((epoch >> 16) + 1) << 16 | site_hash; }
