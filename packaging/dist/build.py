@@ -18,6 +18,7 @@ import lock
 import ports
 import sbom
 import sources
+import symbols
 import tree
 import trial
 from spec import PORTABLE_FORMATS, Refused, Spec
@@ -67,6 +68,7 @@ def build(spec, output, is_locked):
         verify(spec, root, about, plugins)
         report_glibc(root, about, plugins)
         made = pack(spec, root, output, about, {item["package"] for item in listed} - {""}, time)
+        symbols.publish(root, output)
         kept.write_text(text)
         report_ports(spec)
     return made
@@ -128,7 +130,8 @@ def refuse_strangers(spec, target):
 def pack(spec, root, output, about, packages, time):
     made = []
     for form in spec.dist.formats:
-        target = output / (root.name if form == "dir" else f"{root.name}.{form}")
+        # A file gets its name in `output` when it is complete, so that a reader of the previous one is not disturbed.
+        target = root if form == "dir" else root.with_name(f"{root.name}.{form}")
         if form == "tar.zst":
             formats.tar_zst(root, target, time)
         elif form in PORTABLE_FORMATS:
@@ -139,7 +142,9 @@ def pack(spec, root, output, about, packages, time):
         elif form == "oci":
             target = target.with_name(f"{root.name}-image.tar")
             formats.oci(spec, root, target, packages, time)
-        made.append(target)
+        made.append(output / target.name)
+        if form != "dir":
+            target.replace(made[-1])
     if "dir" in spec.dist.formats:  # The last, since it is moved.
         target = output / root.name
         refuse_strangers(spec, target)  # Also what came there meanwhile.

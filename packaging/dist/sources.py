@@ -244,7 +244,9 @@ def build(plugin: Plugin, source: pathlib.Path, results: pathlib.Path) -> pathli
     for name in ("CFLAGS", "CXXFLAGS"):
         flags = [f'"-ffile-prefix-map={old}={new}"' for old, new in renames.items()]
         environment[name] = " ".join([environment.get(name, ""), *flags])
+    environment["LDFLAGS"] = f"-Wl,--build-id {environment.get('LDFLAGS', '')}"
     flags = [f"--remap-path-prefix={old}={new}" for old, new in renames.items()]
+    flags.append("-Clink-arg=-Wl,--build-id")
     environment["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join([*environment.get("RUSTFLAGS", "").split(), *flags])
     project = source / plugin.subdirectory
     if not any((project / name).exists() for name in ("CMakeLists.txt", "Cargo.toml")):

@@ -23,6 +23,7 @@ import crates
 import lock
 import portable
 import static
+import symbols
 from elf import COMPILER_RUNTIME, drop_run_path, find_loaded, glibc_of, isolate_environment, needed_libraries, run
 from spec import Refused
 
@@ -162,12 +163,10 @@ def find_plugin_glibc(plugin, file, home):
     return ".".join(map(str, max(glibc_of(path) for path in [file, *libraries.values()])))
 
 
-def copy(source, target, executable=False, strip=False):
+def copy(source, target, executable=False):
     target.parent.mkdir(parents=True, exist_ok=True)
     shutil.copyfile(source, target)  # Also of a link.
     target.chmod(0o755 if executable else 0o644)
-    if strip:
-        run("strip", "--strip-unneeded", target)
 
 
 def add_programs(spec, root, home, source, inner):
@@ -193,7 +192,9 @@ def add_programs(spec, root, home, source, inner):
         if is_complete_archive(home) and original.resolve() in copies:  # One large file has all these names.
             target.hardlink_to(copies[original.resolve()])
         else:
-            copy(original, target, executable=True, strip=spec.dist.strip)
+            copy(original, target, executable=True)
+            if spec.dist.strip:
+                symbols.strip(target, root)
             copies[original.resolve()] = target
     return archives
 
@@ -222,7 +223,9 @@ def compose(spec, root):
         plugins.append({key: manifest[key] for key in keys} | {"verdict": verdict} | spec.origins.get(plugin.id, {}))
         if plugin.id not in inner:
             copied = root / f"lib/keyway/plugins/{plugin.id}.so"
-            copy(file, copied, executable=True, strip=spec.dist.strip)
+            copy(file, copied, executable=True)
+            if spec.dist.strip:
+                symbols.strip(copied, root)
             drop_run_path(copied)
             originals.append(file)
             plugins[-1]["glibc"] = find_plugin_glibc(plugin, file, home)
@@ -238,7 +241,9 @@ def compose(spec, root):
     libraries, _ = needed_libraries([*root.glob("bin/*"), *originals, *loaded.values()])
     libraries |= loaded
     for name, path in libraries.items():
-        copy(path, root / "lib" / name, strip=name.startswith(COMPILER_RUNTIME))
+        copy(path, root / "lib" / name)
+        if name.startswith(COMPILER_RUNTIME):
+            symbols.strip(root / "lib" / name, root)
         drop_run_path(root / "lib" / name)
     copy(spec.path(spec.dist.config), root / "etc/keyway/keyway.toml")
     copy(spec.file, root / "share/keyway/dist.toml")

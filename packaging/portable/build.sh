@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Turns the release build in build/ into the small and the complete archive and their checksum file, in build/package.
+# Turns the release build in build/ into the small and the complete archive, their checksum file and their symbols, in build/package.
 set -euo pipefail
 umask 022
 cd "$(dirname "$0")/../.."
@@ -18,7 +18,7 @@ fi
 # shellcheck source=/dev/null
 source packaging/version.sh
 version=$(package_version "$(build/bin/keywayd --version)")
-rm -f build/package/{keyway-*-linux-amd64*.tar.[gx]z,SHA256SUMS}
+rm -rf build/package/{keyway-*-linux-amd64*.tar.[gx]z,SHA256SUMS,symbols}
 for name in archive complete; do
   sed "s/^version = .*/version = \"$version\"/" "packaging/standard/$name.toml" >"$work/dist.toml"
   SOURCE_DATE_EPOCH=$(commit_time) build/bin/keywayctl dist build "$work/dist.toml" --output build/package

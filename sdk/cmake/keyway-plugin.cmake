@@ -39,7 +39,7 @@ function(keyway_add_plugin name)
   target_compile_options(${name} PRIVATE -Wall -Wextra -Wno-missing-field-initializers
     $<$<COMPILE_LANGUAGE:C>:-Wno-unused-parameter> "$<$<CONFIG:>:-O2;-g>")
   get_target_property(script keyway::sdk INTERFACE_KEYWAY_VERSION_SCRIPT)
-  target_link_options(${name} PRIVATE "LINKER:--version-script=${script}" LINKER:-z,defs)
+  target_link_options(${name} PRIVATE "LINKER:--version-script=${script}" LINKER:-z,defs LINKER:--build-id)
   set_target_properties(${name} PROPERTIES PREFIX "" LINK_DEPENDS "${script}"
     C_STANDARD 11 CXX_STANDARD 20 CXX_STANDARD_REQUIRED ON C_VISIBILITY_PRESET hidden CXX_VISIBILITY_PRESET hidden)
 endfunction()

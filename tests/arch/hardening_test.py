@@ -22,13 +22,14 @@ PROPERTIES = {
     "read-only relocations": r"GNU_RELRO",
     "immediate binding": r"BIND_NOW|Flags:.* NOW",
     "a stack that is not executable": r"GNU_STACK.* RW ",
+    "a build ID": r"Build ID: [0-9a-f]{40}",
     "stack canaries": r"__stack_chk_fail",
     "the C++ library's assertions": r"__glibcxx_assert_fail",
 }
 
 
 def check_file(file):
-    command = ["readelf", "--wide", "--file-header", "--segments", "--dynamic", "--dyn-syms", file]
+    command = ["readelf", "--wide", "--file-header", "--segments", "--dynamic", "--dyn-syms", "--notes", file]
     text = subprocess.check_output(command, text=True)
     yield from (
         f"{file} lacks {name}" for name, pattern in PROPERTIES.items() if not re.search(pattern, text)

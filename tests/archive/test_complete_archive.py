@@ -142,8 +142,12 @@ def test_all_examples_are_valid_and_no_link_is_broken(unpacked, tmp_path):
 
 
 def test_the_executables_export_only_their_plugins_and_hooks(unpacked):
-    listing = subprocess.check_output(["readelf", "-Wdl", "--dyn-syms", unpacked / "bin/keywayd"], text=True)
+    listing = subprocess.check_output(["readelf", "-Wdln", "--dyn-syms", unpacked / "bin/keywayd"], text=True)
     assert "NOW PIE" in listing and "GNU_RELRO" in listing and re.search(r"GNU_STACK.* RW ", listing)
+    plugin = unpacked / "lib/keyway/plugins/api-etcd.so"
+    assert "Build ID: " in listing and "Build ID: " in subprocess.check_output(
+        ["readelf", "-n", plugin], text=True
+    )
     exported = re.findall(r"FUNC +\w+ +\w+ +\d+ (.*)", listing)
     plugins = {name for name in exported if name.startswith("kw_complete_archive_plugin_")}
     assert plugins and set(exported) - plugins == LIBC_HOOKS

@@ -38,6 +38,20 @@ def test_an_installed_tree_runs_after_a_move(make_cluster, tmp_path):
     monitoring.check_installed_files(prefix)
 
 
+def test_an_installation_replaces_files_without_overwriting_them(tmp_path):
+    plugin = tmp_path / "lib/keyway/plugins/api-etcd.so"
+    plugin.parent.mkdir(parents=True)
+    plugin.write_text("the running version")
+    os.utime(plugin, (0, 0))
+
+    with plugin.open() as running:
+        run(
+            "cmake", "--install", paths.BUILD, "--component", "server", "--prefix", tmp_path
+        ).check_returncode()
+        assert running.read() == "the running version"
+    assert plugin.read_bytes().startswith(b"\x7fELF")
+
+
 def test_fetchcontent_builds_a_plugin_without_the_libraries_of_the_server(tmp_path):
     origin, project = tmp_path / "origin", tmp_path / "project"
     for folder in ("cmake", "sdk/cmake", "sdk/include", "sdk/cpp"):

@@ -59,12 +59,13 @@ def test_an_example_is_small_and_says_what_it_is(folder):
 @pytest.mark.skipif(bool(paths.SANITIZED), reason="built without the sanitizer of the host")
 def test_an_example_is_built_with_what_pkg_config_says(sdk, tmp_path):
     environment = {**os.environ, "PKG_CONFIG_PATH": str(sdk / "lib" / "pkgconfig")}
-    asked = {"flags": ["--cflags", "keyway"], "exports": ["--variable=version_script", "keyway"]}
+    asked = {"flags": ["--cflags", "--libs", "keyway"], "exports": ["--variable=version_script", "keyway"]}
     told = {what: run("pkg-config", *words, env=environment).split() for what, words in asked.items()}
     library = tmp_path / "storage-memory.so"
     run("cc", "-shared", "-fPIC", *told["flags"], f"-Wl,--version-script={told['exports'][0]}",
         SOURCES / "storage-memory" / "memory.c", "-o", library, "-pthread")  # fmt: skip
     run(paths.KEYWAYCTL, "plugin", "check", library)
+    assert "Build ID: " in run("readelf", "--notes", library)
 
 
 @pytest.mark.parametrize("name", EXAMPLES)

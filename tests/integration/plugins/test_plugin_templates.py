@@ -82,6 +82,7 @@ def build(sdk, folder, kind, language):
         if command is commands[0]:
             files = [file for file in place.rglob("*") if file.is_file()]
             assert len(files) <= FILES_MAX, files
+    assert "Build ID: " in subprocess.check_output(["readelf", "--notes", library], text=True), library
     return library
 
 
