@@ -38,8 +38,8 @@ inline constexpr RuleText kRules[] = {
      "`return Guard(error, [&] { return engine.Write(ops); });` from `keyway/error.hpp`; in C++, make thunks "
      "`noexcept`"},
     {"no-crash", kEverywhere, Found::kAlways,
-     "The plugin must not crash, overflow its stack or call exit(), in a call or on its own threads. After a "
-     "crash, the process dumps core.",
+     "The plugin must not crash, overflow its stack or call exit(), in a call or on its own threads. It must "
+     "not block the signals of a crash. After a crash, the process dumps core.",
      "`view->inner->count` after `view_close` has freed it", "run the plugin's tests under AddressSanitizer"},
     {"code-of-the-enum", kEverywhere, Found::kCheap,
      "A function must return a code from `abi.h`. Only a function that takes a completion may return "

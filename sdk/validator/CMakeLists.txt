@@ -10,10 +10,10 @@ add_executable(keyway-plugin-test main.cc runner.cc subject.cc life.cc live.cc k
   kv_store_crash.cc kv_store_damage.cc
   log_store.cc transport.cc authenticator.cc login.cc admission.cc observer.cc
   node.cc cluster.cc test_cluster.cc node_process.cc shortest.cc
-  crash.cc io_hooks.cc simulated_disk.cc options_file.cc plugin_options.cc node_certificates.cc)
+  crash.cc io_hooks.cc signal_masks.cc simulated_disk.cc options_file.cc plugin_options.cc node_certificates.cc)
 set_target_properties(keyway-plugin-test PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
-# This file replaces functions of the C library, and has no test.
-set_source_files_properties(io_hooks.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+# These files replace functions of the C library, and have no test.
+set_source_files_properties(io_hooks.cc signal_masks.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 # This file declares keyway::testing, which would hide the namespace of GoogleTest.
 set_source_files_properties(node_certificates.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 keyway_compile_quickly(keyway-plugin-test)
@@ -32,9 +32,9 @@ target_link_libraries(keyway-plugin-test PRIVATE keyway_options keyway_sdk GTest
   nlohmann_json::nlohmann_json OpenSSL::Crypto Threads::Threads ${CMAKE_DL_LIBS})
 keyway_loads_plugins(keyway-plugin-test)
 keyway_relocatable(keyway-plugin-test)
-# What plugins call of this program instead of the C library: io_hooks.cc.
+# What plugins call of this program instead of the C library: io_hooks.cc and signal_masks.cc.
 foreach(function fsync fdatasync msync sync syncfs write writev pwrite pwrite64 pwritev pwritev64 read pread pread64
     pwritev2 pwritev64v2 ftruncate ftruncate64 truncate truncate64 fallocate fallocate64 posix_fallocate posix_fallocate64
-    rename renameat renameat2 unlink unlinkat remove)
+    rename renameat renameat2 unlink unlinkat remove pthread_create pthread_sigmask sigprocmask)
   target_link_options(keyway-plugin-test PRIVATE -Wl,--export-dynamic-symbol=${function})
 endforeach()

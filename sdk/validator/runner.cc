@@ -27,6 +27,7 @@
 #include "keyway/transport.h"
 #include "keyway/admission.h"
 #include "scratch.h"
+#include "signal_masks.h"
 #include "subject.h"
 
 namespace keyway::validator {
@@ -260,7 +261,13 @@ int RunHere(const std::string& name) {
   ::testing::InitGoogleTest(&count, words);
   GTEST_FLAG_SET(filter, name);
   ::testing::UnitTest::GetInstance()->listeners().Append(new Teller);
-  return RUN_ALL_TESTS();  // What failed was told.
+  WatchSignalMasks(flags.file);
+  const int code = RUN_ALL_TESTS();  // What failed was told.
+  if (!HasBlockedFatalSignals()) return code;
+  Tell("fail",
+       "the plugin or one of its libraries blocks SIGSEGV, SIGBUS, SIGILL, SIGFPE or SIGTRAP, so a member could not report "
+       "its crash. Remove these signals from the mask with sigdelset()");
+  return 1;
 }
 
 std::string OutcomeText(const Outcome& outcome) {

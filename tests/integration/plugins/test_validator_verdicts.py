@@ -55,6 +55,19 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t c
 KW_PLUGIN(mine, "mine", "0.1.0", "Apache-2.0", "alpha", (KW_AUTHENTICATOR), (KW_LOG), .create = create)
 """
 
+SIGNAL_HELPERS = """
+#include <pthread.h>
+#include <signal.h>
+#include <unistd.h>
+static sigset_t apply(sigset_t signals) { sigset_t old; pthread_sigmask(SIG_BLOCK, &signals, &old); return old; }
+static sigset_t block(int number) { sigset_t one; sigemptyset(&one); sigaddset(&one, number); return apply(one); }
+static sigset_t block_all(void) { sigset_t all; sigfillset(&all); return apply(all); }
+static void restore(sigset_t old) { pthread_sigmask(SIG_SETMASK, &old, NULL); }
+static void *idle(void *unused) { return restore(block(SIGPIPE)), NULL; }
+static void *block_and_end(void *unused) { return block_all(), NULL; }
+static pthread_t spawn(void *(*run)(void *)) { pthread_t thread; pthread_create(&thread, NULL, run, NULL); return thread; }
+"""
+
 
 def validate(folder, source, *words, defines=()):
     """Compiles the plugin, and returns the results of the validator's tests by name."""
@@ -98,6 +111,51 @@ def test_an_append_across_pages_can_still_be_torn(tmp_path, step):
     result = validate_growth(tmp_path, step, "pwrite(file, zeros, STEP, bytes) - STEP")
 
     assert result["verdict"] == "failed" and "a size that it never had" in result["reason"], result
+
+
+def validate_blocking(folder, body):
+    """Returns the failures of the chained authenticator with `body` at the beginning of its start()."""
+    old = "start(kw_plugin *plugin, kw_error *error) {"
+    source = SIGNAL_HELPERS + CHAINED.replace(old, old + body)
+    results = validate(folder, source, "--only=Plugin.Starts*")
+    assert results
+    return [result["reason"] for result in results.values() if result["verdict"] != "passed"]
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "block(SIGSEGV);",
+        "sigset_t all; sigfillset(&all); sigprocmask(SIG_BLOCK, &all, NULL);",
+        "sigset_t old = block_all(); usleep(1); restore(old);",
+        "pthread_join(spawn(block_and_end), NULL);",
+        "sigset_t old = block_all(); pthread_t thread = spawn(block_and_end); restore(old); pthread_join(thread, NULL);",
+    ],
+    ids=[
+        "one-signal",
+        "sigprocmask",
+        "during-each-call",
+        "on-a-thread",
+        "on-a-thread-that-inherits-the-mask",
+    ],
+)
+def test_a_plugin_that_blocks_fatal_signals_fails(tmp_path, body):
+    (reason,) = validate_blocking(tmp_path, body)
+
+    assert "blocks SIGSEGV" in reason and "sigdelset()" in reason
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "sigset_t old = block(SIGPIPE); restore(old);",
+        "sigset_t old = block_all(); pthread_t thread = spawn(idle); restore(old); pthread_join(thread, NULL);",
+        "static int is_initialized; if (!is_initialized++) restore(block_all());",
+    ],
+    ids=["another-signal", "around-pthread-create", "once-for-a-thread"],
+)
+def test_a_harmless_signal_mask_passes(tmp_path, body):
+    assert validate_blocking(tmp_path, body) == []
 
 
 def test_a_chained_authenticator_of_certificates_passes(tmp_path):
