@@ -73,10 +73,14 @@ keyway_host_library(keyway_restart COLD FOLDER restart SOURCES restart_faults.cc
 keyway_host_library(keyway_reports COLD FOLDER reports
   SOURCES closed_prefixes_json.cc inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
   LIBS keyway_admission keyway_telemetry keyway_times)
-# This library replaces operator new and functions of the C library, so only keywayd and its test may link it.
+# This library replaces operator new and pthread_create(), so only keywayd and its test may link it.
 keyway_host_library(keyway_last_words LIGHT FOLDER system
-  SOURCES last_words.cc libc_hooks.cc plugin_libraries.cc plugin_watchdog.cc
-  LIBS keyway_plugin_host)
+  SOURCES last_words.cc libc_hooks.cc library_copies.cc plugin_libraries.cc plugin_watchdog.cc stack_trace.cc
+  LIBS keyway_layout keyway_plugin_host keyway_process keyway_status)
+# Each folder of plugins/ is named after its plugin. The list has the form ",a,b,".
+file(GLOB bundled_plugins RELATIVE ${CMAKE_SOURCE_DIR}/plugins ${CMAKE_SOURCE_DIR}/plugins/*/CMakeLists.txt)
+string(REGEX REPLACE "/CMakeLists.txt;?" "," bundled_plugins "${bundled_plugins}")
+target_compile_definitions(keyway_last_words PRIVATE KEYWAY_BUNDLED_PLUGINS=",${bundled_plugins}")
 keyway_host_library(keyway_host LIGHT FOLDER node
   SOURCES daemon.cc kernel_table.cc node_host.cc offline_work.cc running_node.cc
   LIBS keyway_core keyway_last_words keyway_memory keyway_policy keyway_reports keyway_restart)

@@ -111,7 +111,7 @@ class Daemon {
 
   int Run() {
     SetLastWordsLogger(&logger_);
-    ProtectPluginLibraries(&logger_);
+    SupervisePluginLibraries(FindPluginDirectory(), &logger_);
     deliver_to_sink = &DeliverTraced;
     if (VerifyDistribution(FindInstallationRoot(), "", &lock_) != kExitOk) return kExitUsage;
     lock_.Enforce(&loader_);

@@ -204,10 +204,7 @@ void SupervisorTell(const kw_host*, kw_slice line) noexcept {
   WriteWithin(STDERR_FILENO, ToView(line), 100);
   WriteWithin(STDERR_FILENO, "\n", 100);
 }
-void SupervisorEnd(const kw_host*) noexcept {
-  supervision::AllowExit();
-  _exit(kExitBrokenPlugin);
-}
+void SupervisorEnd(const kw_host*) noexcept { _exit(kExitBrokenPlugin); }
 constexpr kw_supervisor kSupervisorTable = {sizeof(kw_supervisor), 0, SupervisorThread, SupervisorTell,
                                             SupervisorEnd};
 constexpr supervision::HostService kSupervisionService = {&supervision::TakeLocalCallStack, &SaveFaultRecord};

@@ -18,6 +18,7 @@
 #include "kernel/plugin/tables.h"
 #include "keyway/kernel.h"
 #include "keyway/recorder.h"
+#include "supervision/faults.h"
 
 namespace keyway {
 namespace tracing {
@@ -368,7 +369,9 @@ int32_t StartInstance(kw_plugin* plugin, kw_error* error) {
   static constexpr Function kStart = {.name = "kw_plugin.start", .thread = KW_THREAD_CONTROL};
   const Facade& facade = GetFacade(plugin);
   const CallScope scope(*facade.label, kStart);
-  return facade.inner->start(facade.inner, error);
+  const int32_t code = facade.inner->start(facade.inner, error);
+  supervision::WatchExits();
+  return code;
 }
 
 void StopInstance(kw_plugin* plugin) {

@@ -17,6 +17,7 @@
 #include "host/plugins/host_services.h"
 #include "host/system/libc_hooks.h"
 #include "host/system/plugin_libraries.h"
+#include "host/system/stack_trace.h"
 #include "supervision/faults.h"
 #include "supervision/watchdog.h"
 
@@ -71,10 +72,8 @@ void ReportFault(const supervision::Fault& fault) {
   Line function;
   function << (culprit.is_own_thread ? "a thread started in " : "") << culprit.function->name;
   SaveFaultRecord(culprit.plugin, function.text().data(), fault.rule);
-  if (std::string_view(fault.rule) != "within-the-deadline") {  // The watchdog's own stack says nothing.
-    void* addresses[kTraceFramesMax];
-    backtrace_symbols_fd(addresses, backtrace(addresses, kTraceFramesMax), STDERR_FILENO);
-  }
+  // The watchdog's own stack says nothing.
+  if (std::string_view(fault.rule) != "within-the-deadline") WriteStackTrace();
   MarkReportingThread();
   if (Logger* const logger = last_logger.load()) {
     Log(logger, KW_LOG_ERROR, "plugin_broke_contract",
@@ -84,6 +83,12 @@ void ReportFault(const supervision::Fault& fault) {
          {"rule", fault.rule},
          {"version", culprit.plugin->version}});
   }
+}
+
+void ReportHostCrash(std::string_view what) {
+  const bool has_timer = AbortAfterDelay();
+  WriteWithin(STDERR_FILENO, (Line() << "keywayd " << what << "\n").text(), 100);
+  if (has_timer) WriteStackTrace();
 }
 
 // It runs if no plugin is at fault.
@@ -109,10 +114,13 @@ void InstallLastWords() {
   std::set_terminate(&OnTerminate);
   void* address;
   backtrace(&address, 1);  // The first one loads a library.
+  PrepareStackTraces();
   supervision::InstallFaultHandlers({.find_culprit = &FindCulpritOnStack,
                                      .report = &ReportFault,
+                                     .maybe_report_host_crash = &ReportHostCrash,
                                      .exit = [](const supervision::Fault&) { _exit(kExitBrokenPlugin); }});
-  InstallLibcHooks();
+  supervision::WatchExits();
+  InstallThreadHook();
 }
 
 void SetLastWordsLogger(Logger* logger) { last_logger.store(logger); }
@@ -128,7 +136,6 @@ bool MustBypassRecorder() {
 void EndForMemory(size_t bytes) {
   static std::atomic<bool> is_ending{false};
   static constinit thread_local bool is_here = false;
-  supervision::AllowExit();
   if (is_here) _exit(kExitNoMemory);  // Not even the line below found room.
   is_here = true;
   while (is_ending.exchange(true)) pause();  // Another thread is at it.

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <csignal>
 #include <new>
 #include <stdexcept>
 #include <thread>
@@ -45,6 +46,15 @@ TEST(LastWords, AnotherExceptionIsTold) {
         std::thread([] { throw std::runtime_error("oops"); }).join();
       },
       ::testing::KilledBySignal(SIGABRT), "std::terminate: oops\n");
+}
+
+TEST(LastWords, ACrashOfTheHostHasAStackTraceWithBuildIds) {
+  EXPECT_DEATH(
+      {
+        InstallLastWords();
+        std::raise(SIGILL);
+      },
+      "keywayd crashed with SIGILL\n#0 [0-9a-f]{40} 0x[0-9a-f]+ [^ ]+ /[^\n]*last_words_test\n#1 ");
 }
 
 }  // namespace

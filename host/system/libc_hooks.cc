@@ -4,16 +4,12 @@
 #include <dlfcn.h>
 #include <pthread.h>
 #include <sys/mman.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
 #include <atomic>
 #include <cerrno>
 #include <csignal>
-#include <cstdlib>
 #include <new>
 
-#include "host/system/plugin_libraries.h"
 #include "supervision/faults.h"
 
 #if defined(__has_feature)
@@ -23,14 +19,14 @@
 #endif
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || defined(KW_HAS_SANITIZER)
 
-void keyway::InstallLibcHooks() {}
+void keyway::InstallThreadHook() {}
 
 #else
 
 namespace keyway::hooks {
 namespace {
 
-std::atomic<bool> are_installed{false};
+std::atomic<bool> is_installed{false};
 
 // The handler of a stack overflow needs another stack. Its pages cost no memory until a signal arrives.
 class SignalStack {
@@ -59,25 +55,12 @@ struct ThreadStart {
   supervision::Culprit creator;
 };
 
-template <typename Function>
-Function* FindOriginal(const char* name) {
-  return reinterpret_cast<Function*>(dlsym(RTLD_NEXT, name));
-}
-
-int SetSignalMask(int how, const sigset_t* signals, sigset_t* previous) {
-  static auto* const original = FindOriginal<int(int, const sigset_t*, sigset_t*)>("pthread_sigmask");
-  if (signals == nullptr || how == SIG_UNBLOCK || !are_installed.load())
-    return original(how, signals, previous);
-  sigset_t blocked = *signals;
-  for (const int number : supervision::kFatalSignals) sigdelset(&blocked, number);
-  return original(how, &blocked, previous);
-}
-
+// Many libraries block all signals around pthread_create(), and Linux runs no handler for a blocked fatal signal.
 void UnblockFatalSignals() {
   sigset_t fatal;
   sigemptyset(&fatal);
   for (const int number : supervision::kFatalSignals) sigaddset(&fatal, number);
-  SetSignalMask(SIG_UNBLOCK, &fatal, nullptr);
+  pthread_sigmask(SIG_UNBLOCK, &fatal, nullptr);
 }
 
 [[gnu::noinline]] void GiveThreadASignalStack() {
@@ -103,9 +86,8 @@ void* RunThread(void* pointer) {
 
 int CreateThread(pthread_t* thread, const pthread_attr_t* attributes, void* (*run)(void*), void* argument) {
   static auto* const original =
-      FindOriginal<int(pthread_t*, const pthread_attr_t*, void* (*)(void*), void*)>("pthread_create");
-  if (!are_installed.load()) return original(thread, attributes, run, argument);
-  CopyLibrariesBeingLoaded();
+      reinterpret_cast<decltype(&pthread_create)>(dlsym(RTLD_NEXT, "pthread_create"));
+  if (!is_installed.load()) return original(thread, attributes, run, argument);
   auto* const start = new (std::nothrow) ThreadStart{run, argument, supervision::FindCulprit()};
   if (start == nullptr) return EAGAIN;
   const int error = original(thread, attributes, &RunThread, start);
@@ -113,51 +95,20 @@ int CreateThread(pthread_t* thread, const pthread_attr_t* attributes, void* (*ru
   return error;
 }
 
-[[noreturn]] void ExitWithHandlers(const char* name, int status) {
-  supervision::CheckExit(name, status);
-  FindOriginal<void(int)>(name)(status);
-  __builtin_unreachable();
-}
-
-[[noreturn]] void ExitAtOnce(const char* name, int status) {
-  supervision::CheckExit(name, status);
-  while (true) syscall(SYS_exit_group, status);
-}
-
 }  // namespace
 }  // namespace keyway::hooks
 
-void keyway::InstallLibcHooks() {
-  if (hooks::are_installed.exchange(true)) return;
+void keyway::InstallThreadHook() {
+  if (hooks::is_installed.exchange(true)) return;
   [[maybe_unused]] static const auto* const main_stack = new hooks::SignalStack;
   hooks::UnblockFatalSignals();
-  // Functions such as err() call the C library's own exit().
-  on_exit([](int status, void* /*argument*/) { supervision::CheckExit("exit", status); }, nullptr);
 }
 
-// NOLINTBEGIN(readability-inconsistent-declaration-parameter-name, bugprone-reserved-identifier)
-#pragma GCC visibility push(default)
-extern "C" {
-
-int pthread_create(pthread_t* thread, const pthread_attr_t* attributes, void* (*run)(void*),
-                   void* argument) noexcept {
+// NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name)
+extern "C" [[gnu::visibility("default")]] int pthread_create(pthread_t* thread,
+                                                             const pthread_attr_t* attributes,
+                                                             void* (*run)(void*), void* argument) noexcept {
   return keyway::hooks::CreateThread(thread, attributes, run, argument);
 }
-int pthread_sigmask(int how, const sigset_t* signals, sigset_t* previous) noexcept {
-  return keyway::hooks::SetSignalMask(how, signals, previous);
-}
-int sigprocmask(int how, const sigset_t* signals, sigset_t* previous) noexcept {
-  const int error = keyway::hooks::SetSignalMask(how, signals, previous);
-  if (error != 0) errno = error;
-  return error == 0 ? 0 : -1;
-}
-void exit(int status) noexcept { keyway::hooks::ExitWithHandlers("exit", status); }
-void quick_exit(int status) noexcept { keyway::hooks::ExitWithHandlers("quick_exit", status); }
-void _exit(int status) { keyway::hooks::ExitAtOnce("_exit", status); }
-void _Exit(int status) noexcept { keyway::hooks::ExitAtOnce("_Exit", status); }
-
-}  // extern "C"
-#pragma GCC visibility pop
-// NOLINTEND(readability-inconsistent-declaration-parameter-name, bugprone-reserved-identifier)
 
 #endif

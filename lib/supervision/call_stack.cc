@@ -5,6 +5,8 @@
 
 #include <algorithm>
 
+#include "supervision/faults.h"
+
 namespace keyway::supervision {
 
 [[gnu::tls_model("initial-exec")]] constinit thread_local CallStack* own_stack = nullptr;
@@ -19,7 +21,11 @@ struct StackLease {
 
   ~StackLease() {
     if (own_stack == nullptr) return;
-    own_stack->depth.store(0, std::memory_order_relaxed);
+    // exit() destroys the thread's variables first. The call stays recorded, and is reported before any other exit handler.
+    if (own_stack->depth.load(std::memory_order_relaxed) != 0) {
+      WatchExits();
+      return;
+    }
     own_stack->thread.store(0, std::memory_order_release);
     own_stack = nullptr;
   }

@@ -12,6 +12,7 @@
 #include <cstring>
 #include <exception>
 #include <new>
+#include <utility>
 
 #include "keyway/process.hpp"
 
@@ -23,21 +24,21 @@ std::atomic<pid_t> supervised_process{0};
 std::array<struct sigaction, NSIG> previous_actions;
 std::terminate_handler previous_terminate = nullptr;
 
-[[gnu::tls_model("initial-exec")]] constinit thread_local bool is_exit_allowed = false;
+[[gnu::tls_model("initial-exec")]] constinit thread_local bool is_reporting = false;
 [[gnu::tls_model("initial-exec")]] constinit thread_local sigjmp_buf* maybe_search_escape = nullptr;
 
-// Reports only the first fault of the process. Other threads wait here for its end.
-void ReportOnce(const Fault& fault) {
-  static std::atomic<bool> is_reporting{false};
-  if (is_exit_allowed) return;  // The report itself has failed.
-  AllowExit();
-  while (is_reporting.exchange(true)) pause();
-  fault_reporter.report(fault);
+// Returns whether the caller reports its fault. Only the first fault of the process is reported, and other threads wait here
+// for its end.
+bool BeginReport() {
+  static std::atomic<bool> has_begun{false};
+  if (std::exchange(is_reporting, true)) return false;  // The report itself has failed.
+  while (has_begun.exchange(true)) pause();
+  return true;
 }
 
 // The reporter may unwind the stack, which crashes again if the plugin has overwritten it.
 Culprit SearchCulprit() {
-  if (is_exit_allowed) return {};
+  if (is_reporting) return {};
   sigjmp_buf escape;
   if (sigsetjmp(escape, 1) != 0) {
     maybe_search_escape = nullptr;
@@ -76,11 +77,16 @@ void HandleFatalSignal(int number, siginfo_t* info, void* context) {
   // A signal from another process, such as a service manager's SIGABRT, arrives on an arbitrary thread.
   const bool is_of_this_thread = info->si_code > 0 || (info->si_code == SI_TKILL && info->si_pid == getpid());
   const Culprit culprit = is_of_this_thread ? SearchCulprit() : Culprit();
-  if (culprit.plugin != nullptr) {
+  const bool has_reporter = culprit.plugin != nullptr || fault_reporter.maybe_report_host_crash != nullptr;
+  if (is_of_this_thread && has_reporter && BeginReport()) {
     Line what;
     if (IsStackOverflow(*info, *static_cast<ucontext_t*>(context))) what << "overflowed the stack and ";
     what << "crashed with SIG" << sigabbrev_np(number);
-    ReportOnce({.culprit = culprit, .rule = "no-crash", .what = what.text()});
+    if (culprit.plugin == nullptr) {
+      fault_reporter.maybe_report_host_crash(what.text());
+    } else {
+      fault_reporter.report({.culprit = culprit, .rule = "no-crash", .what = what.text()});
+    }
   }
   ForwardSignal(previous_actions[static_cast<size_t>(number)], number, info, context);
 }
@@ -103,6 +109,13 @@ void HandleFatalSignal(int number, siginfo_t* info, void* context) {
     ExitForFault({.culprit = culprit, .rule = "no-exception", .what = what.text()});
   previous_terminate();
   std::abort();
+}
+
+void CheckExit(const Line& what) {
+  // A plugin's child process may exit.
+  if (supervised_process.load() != getpid()) return;
+  const Culprit culprit = SearchCulprit();
+  if (culprit.plugin != nullptr) ExitForFault({.culprit = culprit, .rule = "no-crash", .what = what.text()});
 }
 
 }  // namespace
@@ -139,22 +152,19 @@ void InstallFaultHandlers(const FaultReporter& reporter) {
 bool AreFaultHandlersInstalled() { return supervised_process.load() != 0; }
 
 void ExitForFault(const Fault& fault) {
-  ReportOnce(fault);
+  if (BeginReport()) fault_reporter.report(fault);
   fault_reporter.exit(fault);
   std::abort();
 }
 
-void CheckExit(const char* function, int status) {
-  // A plugin's child process may exit.
-  if (supervised_process.load() != getpid()) return;
-  const Culprit culprit = SearchCulprit();
-  if (culprit.plugin == nullptr) return;
-  Line what;
-  what << "called " << function << "(" << static_cast<size_t>(status & 0xff) << ")";
-  ExitForFault({.culprit = culprit, .rule = "no-crash", .what = what.text()});
+void WatchExits() {
+  if (!AreFaultHandlersInstalled()) return;
+  const auto check_exit = [](int status, void* /*argument*/) {
+    CheckExit(Line() << "called exit(" << static_cast<size_t>(status & 0xff) << ")");
+  };
+  on_exit(check_exit, nullptr);
+  std::at_quick_exit([] { CheckExit(Line() << "called quick_exit()"); });
 }
-
-void AllowExit() { is_exit_allowed = true; }
 
 void ForwardSignal(const struct sigaction& previous, int number, siginfo_t* info, void* context) {
   if ((previous.sa_flags & SA_SIGINFO) != 0 && previous.sa_sigaction != nullptr) {

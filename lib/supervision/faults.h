@@ -48,7 +48,8 @@ Line DescribeFault(const Fault& fault);
 struct FaultReporter {
   Culprit (*find_culprit)() = &FindCulprit;
   void (*report)(const Fault& fault) = nullptr;
-  void (*exit)(const Fault& fault) = nullptr;  // It does not return.
+  void (*maybe_report_host_crash)(std::string_view what) = nullptr;  // No plugin is at fault.
+  void (*exit)(const Fault& fault) = nullptr;                        // It does not return.
 };
 
 // SIGABRT comes from abort(), which ends a failed assert(), a Rust panic and the C library's own checks.
@@ -62,10 +63,9 @@ bool AreFaultHandlersInstalled();
 
 // Reports the fault and exits. If several threads fail, only the first one is reported.
 [[noreturn]] void ExitForFault(const Fault& fault);
-// Does the same if a plugin is calling `function`, such as exit(), and returns otherwise.
-void CheckExit(const char* function, int status);
-// Declares that the calling thread ends the process on the host's behalf, even during a plugin's call.
-void AllowExit();
+// Does the same when a plugin calls exit() or quick_exit(), if the fault handlers are installed. Exit handlers run in reverse
+// order, so call it again after a plugin may have registered static destructors, which must not run beside its threads.
+void WatchExits();
 
 // Continues a signal with the action that preceded the caller's handler. The default action ends the process, also as process 1
 // of a container.

@@ -41,7 +41,7 @@ def link_plugin_file(source: Path, original: Path, target: Path) -> None:
     elf.run("objcopy", "--output-target=binary", "--only-section=.note.keyway", original, target)
     manifest = target.read_bytes()[NOTE_HEADER_BYTES:].rstrip(b"\0").decode()
     flags = [f"-DMANIFEST={json.dumps(manifest)}", f"-DEXPORT={name_export(original.stem)}"]
-    flags += [f"-I{source}/sdk/include", "-fPIC", "-shared", "-nostdlib", portable.HARDENING]
+    flags += [f"-I{source}/sdk/include", "-fPIC", "-shared", "-nostdlib", portable.LINK_FLAGS]
     elf.run("cc", *portable.C_FLAGS, *flags, source / "packaging/portable/plugin_file.c", "-o", target)
 
 

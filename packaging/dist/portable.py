@@ -15,10 +15,10 @@ from spec import Refused
 PROGRAMS = ["keywayd", "keywayctl", "keyway-etcd"]
 REGISTER_PLUGINS = "_ZN6keyway21RegisterStaticPluginsEv"
 OPERATORS_NEW = "_Zn[wa]m*"  # keywayd replaces them for the whole process.
-# keywayd replaces these too (host/system/libc_hooks.h), and third-party plugins must find them.
-LIBC_HOOKS = ["pthread_create", "pthread_sigmask", "sigprocmask", "exit", "quick_exit", "_exit", "_Exit"]
+# keywayd replaces this function too (host/system/libc_hooks.h), and third-party plugins must find it.
+THREAD_HOOK = "pthread_create"
 C_FLAGS = ["-O2", "-fPIE", "-Wall", "-Wextra", "-Werror", "-fstack-protector-strong", "-fcf-protection=full"]
-HARDENING = "-Wl,-z,relro,-z,now,-z,noexecstack"
+LINK_FLAGS = "-Wl,-z,relro,-z,now,-z,noexecstack,--build-id"
 GLIBC_LIBRARIES = ["-lpthread", "-ldl", "-lrt", "-lresolv"]
 
 
@@ -51,7 +51,7 @@ def prepare_programs(source: Path, build: Path, plugins: list[str], folder: Path
         identifier = name.replace("-", "_")
         merge_objects(build, f"bin/{name}", [registration], file)
         entries = {"main": f"kw_main_{identifier}", REGISTER_PLUGINS: f"kw_register_{identifier}"}
-        hide_symbols(file, [*entries, OPERATORS_NEW, *LIBC_HOOKS])
+        hide_symbols(file, [*entries, OPERATORS_NEW, THREAD_HOOK])
         elf.run("objcopy", *(f"--redefine-sym={old}={new}" for old, new in entries.items()), file)
     return [main, *objects.values()]
 
@@ -100,7 +100,7 @@ def link_with_sysroot(
         backports, script = Path(folder, "backports.o"), Path(folder, "exports")
         elf.run("cc", *C_FLAGS, "-c", source / "packaging/portable/glibc_backports.c", "-o", backports)
         # The system's libcurl and third-party plugins must use the system's libraries, and not the copies in this file.
-        exported = "".join(f"{name}; " for name in [*exports, *LIBC_HOOKS])
+        exported = "".join(f"{name}; " for name in dict.fromkeys([*exports, THREAD_HOOK]))
         script.write_text(f"{{ global: {exported}local: *; }};")
         flags = [
             f"--sysroot={sysroot}",
@@ -109,7 +109,7 @@ def link_with_sysroot(
             "-static-libstdc++",
             "-static-libgcc",
         ]
-        flags += ["-pie", HARDENING, f"-Wl,--export-dynamic,--version-script={script}"]
+        flags += ["-pie", LINK_FLAGS, f"-Wl,--export-dynamic,--version-script={script}"]
         if exports:
             flags += ["-Wl,--disable-new-dtags,-rpath,$ORIGIN/../lib"]
         flags += ["-Wl,--wrap=pthread_cond_timedwait"]  # glibc_backports.c explains this.

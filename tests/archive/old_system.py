@@ -15,8 +15,8 @@ from pathlib import Path
 from harness import paths
 from harness.launcher import Launched
 
-# keywayd replaces these functions for its plugins, to name the one that crashes or exits.
-LIBC_HOOKS = {"pthread_create", "pthread_sigmask", "sigprocmask", "exit", "quick_exit", "_exit", "_Exit"}
+# keywayd replaces this function for its plugins, to name the one whose thread crashes.
+LIBC_HOOKS = {"pthread_create"}
 SYSROOT = paths.BUILD / "archive/conda/x86_64-conda-linux-gnu/sysroot"
 USER_ID = 12345
 # Each process has its own mounts, so that it sees no program but its own. Only the working directory is writable.

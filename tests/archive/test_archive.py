@@ -215,8 +215,9 @@ def test_no_script_or_template_is_taken_from_the_folder_above(unpacked, tmp_path
 
 
 def test_the_executable_is_hardened_and_exports_only_its_hooks(unpacked):
-    listing = subprocess.check_output(["readelf", "-Wdl", "--dyn-syms", unpacked / "etcd"], text=True)
+    listing = subprocess.check_output(["readelf", "-Wdln", "--dyn-syms", unpacked / "etcd"], text=True)
     assert "NOW PIE" in listing and "GNU_RELRO" in listing and re.search(r"GNU_STACK.* RW ", listing)
+    assert "Build ID: " in listing
     assert "RPATH" not in listing and "RUNPATH" not in listing
     assert set(re.findall(r"FUNC +\w+ +\w+ +\d+ (.*)", listing)) == LIBC_HOOKS
 
@@ -234,7 +235,7 @@ def start_with_faulty_plugin(system, unpacked, fault, site):
     ("fault", "site", "verdict", "status"),
     [
         ("exit", "load", "library.load called exit(0)", 3),
-        ("_exit", "start", "kw_plugin.start called _exit(0)", 3),
+        ("quick_exit", "start", "kw_plugin.start called quick_exit()", 3),
         ("pthread_exit", "load", "library.load ended in std::terminate", 3),
         ("pthread_exit", "start", "kw_plugin.start crashed with SIGABRT", -signal.SIGABRT),
         ("crash", "start", "kw_plugin.start crashed with SIGSEGV", -signal.SIGSEGV),

@@ -3,7 +3,7 @@
  * A plugin of any kind that fails on request. INTERFACE and VERSION are defined by the build, and these variables of the
  * environment select the failure:
  *
- *   FAULT       crash, overflow, abort, damage, exit, _exit, pthread_exit or hang
+ *   FAULT       crash, overflow, abort, damage, exit, quick_exit, pthread_exit, spin or hang
  *   FAULT_SITE  table (any function of the interface), load, start, thread, done, deliver, timer or completion
  *   FAULT_FILE  if it is set, the plugin works unless this file exists
  *
@@ -53,7 +53,10 @@ void FailAt(const char* site) {
     free(block);
   }
   if (is_set("FAULT", "exit")) exit(0);
-  if (is_set("FAULT", "_exit")) _exit(0);
+  if (is_set("FAULT", "quick_exit")) quick_exit(0);
+  while (is_set("FAULT", "spin") && is_armed()) {
+    for (volatile int i = 0; i < 1000000; ++i) continue;
+  }
   if (is_set("FAULT", "pthread_exit")) pthread_exit(NULL);
   while (is_armed()) usleep(50000);
 }
@@ -109,19 +112,22 @@ static const void* get(kw_plugin* plugin, const char* id) {
   return strcmp(id, KW_RECORDER) == 0 ? &recorder : NULL;
 }
 
-/* Many programs block all signals on their threads, and Linux then runs no handler for a crash. */
 static void* run_thread(void* site) {
-  sigset_t all;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, NULL);
   pthread_setname_np(pthread_self(), "worker");
   FailAt(site);
   return NULL;
 }
 
+/* Many libraries start their threads with all signals blocked, and Linux would then run no handler for a crash. */
 static void run_on_thread(const char* site) {
   pthread_t thread;
-  if (pthread_create(&thread, NULL, run_thread, (void*)site) == 0) pthread_join(thread, NULL);
+  sigset_t all;
+  sigset_t previous;
+  sigfillset(&all);
+  pthread_sigmask(SIG_SETMASK, &all, &previous);
+  const int error = pthread_create(&thread, NULL, run_thread, (void*)site);
+  pthread_sigmask(SIG_SETMASK, &previous, NULL);
+  if (error == 0) pthread_join(thread, NULL);
 }
 
 /* A language's runtime starts threads while its library loads. */

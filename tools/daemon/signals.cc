@@ -14,7 +14,6 @@
 
 #include "host/system/last_words.h"
 #include "kernel/base/check.h"
-#include "supervision/faults.h"
 
 namespace keyway {
 namespace {
@@ -82,7 +81,6 @@ void StartLastGuard(std::function<void()> tell) {
     const sigset_t clock = SetOf({SIGALRM});
     // Another process may send the signal too, and a parent may have left its own alarm running.
     while (WaitFor(clock) != SIGALRM || !IsDeadlineOver()) continue;
-    supervision::AllowExit();
     MarkReportingThread();
     struct sigaction end = {};
     end.sa_handler = [](int) { _exit(1); };

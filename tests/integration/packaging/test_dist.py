@@ -11,6 +11,7 @@ import pytest
 
 from harness import paths
 from harness.distribution import NAME, commands, flip, run, write_files
+from harness.faulty_plugin import build_faulty_plugin, resolve_crash_trace
 from harness.root import Root, minimal_debian
 
 pytestmark = pytest.mark.disk  # The builds are large.
@@ -109,6 +110,7 @@ def test_linked_statically_it_is_one_program_with_the_chosen_plugins(built, make
     assert [path.name for path in (result / "lib").rglob("*.so*")] == ["my-metrics.so"]
     assert "libssl-dev" in (result / "share/keyway/sbom.spdx.json").read_text()
     assert cache.read_text() == before
+    assert "Build ID: " in run(tmp_path, "readelf", "--notes", result / "bin/keywayd")[1]
     root = make_root(minimal_debian())
     shutil.copytree(result, root.folder / "one")
 
@@ -129,6 +131,32 @@ def test_its_package_installs_and_serves(built, make_root):
     node = root.serve(*user, "/usr/bin/keywayd", "--config", "/etc/keyway/keyway.toml")
     assert root.run("keywayctl", "put", "greeting", "hello") == "OK\n"
     Root.stop(node)
+
+
+def test_the_manual_resolves_a_crash_with_the_kept_symbols(built, make_cluster, tmp_path):
+    program = built / "dist" / NAME / "bin/keywayd"
+    options = {"storage": "lmdb", "tls": "0", "encryption": "0", "check": "off", "has_passwords": False}
+    node = make_cluster(1, start=False, of="keyway", program=program, **options).one
+    node.cluster.BAD_LOG = re.compile("CHECK failed")
+    library = build_faulty_plugin(tmp_path, "KW_ADMISSION")
+    config = (program.parents[1] / "etc/keyway/keyway.toml").read_text()
+    config = config.replace("/var/lib/keyway", str(node.data_dir)).replace("http://127.0.0.1:2380", node.peer_url)
+    node.config = lambda: config + f'[[admission]]\nplugin = "{library}"\n'
+    node.wrapper = ["prlimit", "--core=0", "env", "FAULT=crash", "FAULT_SITE=start"]
+    node.launch().wait_exit()
+
+    assert "StartInstance" not in resolve_crash_trace(node.log(), tmp_path)
+    resolved = resolve_crash_trace(node.log(), tmp_path, built / "dist/symbols")
+    assert re.search(r"StartInstance.* at .*host/plugins/traced_plugin\.cc:\d+", resolved), resolved
+
+
+def test_every_program_and_plugin_has_its_symbol_file(built):
+    root = built / "dist" / NAME
+    for file in [*root.glob("bin/*"), *root.glob("lib/keyway/plugins/*")]:
+        listing = run(built, "readelf", "--sections", "--notes", file)[1]
+        head, rest = re.search(r"Build ID: (..)(\w+)", listing).groups()
+        assert ".symtab" not in listing
+        assert ".debug_line" in run(built, "readelf", "--sections", f"dist/symbols/.build-id/{head}/{rest}.debug")[1]
 
 
 def test_a_changed_byte_in_any_file_is_refused_by_name(built):

@@ -81,7 +81,7 @@ FAULTS = {
     "overflow": (r"overflowed the stack and crashed with SIGSEGV \(rule no-crash\)", -signal.SIGSEGV),
     "abort": (r"crashed with SIGABRT \(rule no-crash\)", -signal.SIGABRT),
     "exit": (r"called exit\(0\) \(rule no-crash\)", BROKEN_PLUGIN),
-    "_exit": (r"called _exit\(0\) \(rule no-crash\)", BROKEN_PLUGIN),
+    "quick_exit": (r"called quick_exit\(\) \(rule no-crash\)", BROKEN_PLUGIN),
     "hang": (r"has not returned for \d+ ms \(rule within-the-deadline\)", BROKEN_PLUGIN),
 }
 SAMPLE = {
@@ -89,8 +89,9 @@ SAMPLE = {
     ("policy", "crash", "off"),
     ("api", "exit", "off"),
     ("watch", "crash", "cheap"),
-    ("timer", "_exit", "off"),
+    ("timer", "quick_exit", "off"),
     ("thread", "overflow", "off"),
+    ("thread", "exit", "off"),
     ("recorder", "hang", "off"),
 }
 SAMPLE_OF_PROCESS_ONE = {
@@ -170,6 +171,42 @@ def test_process_one_ends_although_a_damaged_heap_blocks_the_report(
 
     assert provoke(node.launch(), place) == ABORTED_PROCESS_ONE, node.log()
     assert "plugin faulty broke the contract: admission.admit crashed with SIGABRT" in node.log()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("storage", "transport"), [("lmdb", "tcp"), ("rocksdb", "grpc")])
+def test_no_thread_of_a_bundled_plugin_blocks_a_fatal_signal(
+    make_cluster: Any, storage: str, transport: str
+) -> None:
+    fatal = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP, signal.SIGABRT)
+    node = make_cluster(2, of="keyway", storage=storage, transport=transport).leader()
+    node.client.put(b"k", b"v")
+
+    def blocks_none() -> bool:
+        """The C library blocks all signals for a moment when a thread starts or ends."""
+        with contextlib.suppress(OSError):
+            texts = [file.read_text() for file in pathlib.Path(f"/proc/{node.pid}/task").glob("*/status")]
+            masks = [int(mask, 16) for mask in re.findall(r"SigBlk:\t(\w+)", "".join(texts))]
+            return bool(masks) and not any(mask >> (number - 1) & 1 for mask in masks for number in fatal)
+        return False
+
+    wait_until("no thread blocks a fatal signal", blocks_none)
+
+
+@pytest.mark.slow
+def test_exit_is_reported_before_static_destructors_run(make_cluster: Any, tmp_path: pathlib.Path) -> None:
+    """Each call of this plugin registers an exit handler that never returns."""
+    helper = tmp_path / "helper.c"
+    helper.write_text(
+        "#include <stdlib.h>\n#include <unistd.h>\n"
+        "static void hang(void) { for (;;) pause(); }\nvoid call_helper(void) { atexit(hang); }\n"
+    )
+    place = PLACES["admission"]
+    node = make_node(make_cluster, tmp_path, place, "FAULT=exit", check="off")
+    build_faulty_plugin(tmp_path, place.interface, "-DHAS_HELPER", str(helper))
+
+    assert provoke(node.launch(), place) == BROKEN_PLUGIN, node.log()
+    assert "admission.admit called exit(0)" in node.log()
 
 
 @pytest.mark.slow
