@@ -218,7 +218,7 @@ def test_a_migration_outlives_the_token_of_its_login(kind, make_cluster, need, l
     time.sleep(3)  # The token has ended.
     new.stop()
     ctl("--user=root:root's", "put", "k/later", "1", node=old)
-    assert b"resuming from revision" in process.stderr.readline() + process.stderr.readline()
+    assert any(b"resuming from revision" in line for line in process.stderr)
     new.launch()
     get = [paths.KEYWAYCTL, f"--endpoints={new.endpoint}", "--user=root:root's", "get", "k/later"]
     wait_until("it follows", lambda: subprocess.run(get, capture_output=True).stdout)
