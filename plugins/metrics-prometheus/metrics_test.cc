@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "http_listener.h"
+#include "http_server/http_server.h"
 #include "keyway/observer.h"
 #include "keyway/testing/faults.hpp"
 #include "render.h"
@@ -313,6 +313,9 @@ TEST_F(ListenerTest, ServesMetricsAndNothingElse) {
   EXPECT_NE(packed.find("\r\nContent-Encoding: gzip\r\n"), std::string::npos) << packed;
   EXPECT_EQ(packed.substr(packed.find("\r\n\r\n") + 4, 2), "\x1f\x8b");
 
+  const std::string head = Ask("HEAD /metrics HTTP/1.1\r\n\r\n");
+  EXPECT_TRUE(head.starts_with("HTTP/1.1 200") && head.ends_with("\r\n\r\n")) << head;
+
   EXPECT_EQ(Ask("GET / HTTP/1.1\r\n\r\n").rfind("HTTP/1.1 404", 0), 0u);
   EXPECT_EQ(Ask("POST /metrics HTTP/1.1\r\n\r\n").rfind("HTTP/1.1 405", 0), 0u);
   EXPECT_EQ(Ask("nonsense\r\n\r\n").rfind("HTTP/1.1 400", 0), 0u);
@@ -322,7 +325,7 @@ TEST_F(ListenerTest, ServesMetricsAndNothingElse) {
 TEST_F(ListenerTest, ConnectionsAreBoundedAndSlowOnesHarmNobody) {
   StartAnywhere();
   std::vector<int> idle;
-  for (size_t i = 0; i < HttpListener::kConnectionsMax - 1; ++i) idle.push_back(Connect());
+  for (size_t i = 0; i < http_server::Options().connections_max - 1; ++i) idle.push_back(Connect());
   EXPECT_EQ(Ask("GET /metrics HTTP/1.1\r\n\r\n").rfind("HTTP/1.1 200", 0), 0u);
   idle.push_back(Connect());
   const int over = Connect();

@@ -3,14 +3,19 @@
 // The entry of metrics-prometheus: descriptor, option, and thunks.
 #include "keyway/plugin.hpp"
 
+#include <cctype>
+#include <chrono>
+#include <format>
 #include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "http_listener.h"
+#include "http_server/http_server.h"
 #include "keyway/entry.hpp"
+#include "keyway/gzip.hpp"
 #include "keyway/observer.h"
+#include "keyway/url.hpp"
 #include "render.h"
 
 namespace keyway::metrics_prometheus {
@@ -28,7 +33,7 @@ class PrometheusPlugin {
  private:
   const kw_host* host_ = nullptr;
   std::vector<std::string> listen_;
-  std::unique_ptr<HttpListener> listener_;
+  std::unique_ptr<http_server::Server> listener_;
 };
 
 std::string CollectText(const kw_host* host, const kw_samples* samples) {
@@ -37,6 +42,20 @@ std::string CollectText(const kw_host* host, const kw_samples* samples) {
     Render(all, count, static_cast<std::string*>(self));
   });
   return text;
+}
+
+std::string AnswerScrape(const http_server::Request& request, const kw_host* host, const kw_samples* samples) {
+  if (request.method != "GET" && request.method != "HEAD")
+    return http_server::FormatErrorResponse("405 Method Not Allowed");
+  if (request.path != "/metrics") return http_server::FormatErrorResponse("404 Not Found");
+  std::string codings(request.FindHeader("accept-encoding"));
+  for (char& byte : codings) byte = static_cast<char>(std::tolower(static_cast<unsigned char>(byte)));
+  const bool is_packed = TakesGzip(codings);
+  const std::string body = is_packed ? Gzip(CollectText(host, samples)) : CollectText(host, samples);
+  std::string response =
+      http_server::FormatResponse("200 OK", kContentType, body, is_packed ? "Content-Encoding: gzip\r\n" : "");
+  if (request.method == "HEAD") response.resize(response.size() - body.size());
+  return response;
 }
 
 int32_t PrometheusPlugin::Start(kw_error* error) {
@@ -48,10 +67,12 @@ int32_t PrometheusPlugin::Start(kw_error* error) {
     return Fail(error, KW_FAILED_PRECONDITION,
                 "the option `listen` needs the host services keyway.clock/1 and keyway.samples/1");
   }
-  auto listener = std::make_unique<HttpListener>([host, clock] { return clock->mono_ns(host); },
-                                                 [host, samples] { return CollectText(host, samples); });
-  std::string text;
-  if (!listener->Start(listen_, &text)) return Fail(error, KW_UNAVAILABLE, std::string_view(text));
+  auto listener = std::make_unique<http_server::Server>(http_server::Options{
+      .thread_name = "kw-metrics",
+      .handle = [host, samples](const auto& request) { return AnswerScrape(request, host, samples); },
+      .read_clock = [host, clock] { return std::chrono::nanoseconds(clock->mono_ns(host)); }});
+  if (const absl::Status status = listener->Start(listen_); !status.ok())
+    return Fail(error, KW_UNAVAILABLE, std::string(status.message()));
   listener_ = std::move(listener);
   return KW_OK;
 }
@@ -87,9 +108,8 @@ int32_t PrometheusPlugin::Create(const kw_host* host, const ConfigReader& config
 
 void PrometheusPlugin::Check(const OptionCheck& check) {
   check.Each("listen", [](const std::string& url) {
-    Url parsed;
-    std::string fault;
-    return url.empty() || HttpListener::ParseUrl(url, &parsed, &fault) ? "" : fault;
+    const bool is_valid = url.empty() || (url.starts_with("http://") && UrlFault(url).empty());
+    return is_valid ? "" : std::format("\"{}\" is not of the form http://host:port", url);
   });
 }
 

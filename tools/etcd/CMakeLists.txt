@@ -18,7 +18,7 @@ add_library(keyway_etcd_adoption STATIC adoption/adoption.cc adoption/adoption_f
             adoption/check.cc adoption/decision.cc adoption/etcd_cluster.cc adoption/etcd_copy.cc adoption/exchange.cc
             adoption/member_flags.cc adoption/obstacles.cc adoption/probe_server.cc adoption/running_members.cc
             adoption/peer_certificates.cc adoption/v2_store.cc)
-target_link_libraries(keyway_etcd_adoption PUBLIC keyway_etcd_flags keyway_etcd_file keyway_tls_socket absl::time)
+target_link_libraries(keyway_etcd_adoption PUBLIC keyway_etcd_flags keyway_etcd_file keyway_http_server keyway_tls_socket absl::time)
 # These use the SDK's network classes, some of which have the same names as the kernel's.
 set_source_files_properties(adoption/peer_certificates.cc adoption/probe_server.cc adoption/running_members.cc
   PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -130,11 +130,13 @@ TEST_F(AdoptedDirectory, AMemberThatHasJoinedTakesItsOwnUrlFromTheFlag) {
   EXPECT_EQ(settings.Value("initial-cluster"), "2=http://b:1,default=http://localhost:2380");
 }
 
-TEST_F(AdoptedDirectory, TheRecordKeepsEveryFieldOfFormat1) {
+TEST_F(AdoptedDirectory, TheRecordKeepsEveryFieldThatIsRead) {
   const auto read_record = [this] { return nlohmann::json::parse(std::ifstream(path / "adoption.json")); };
   nlohmann::json expected = read_record();
   expected["record"]["phase"] = 2;
   expected["record"]["imported_attempt"] = 0;
+  for (const char* unused : {"last_write_index", "commit_index_max", "has_imported", "is_sealed"})
+    expected["record"]["source"].erase(unused);
   ASSERT_EQ(Start(), absl::OkStatus());
   EXPECT_EQ(read_record(), expected);
 }
@@ -182,7 +184,11 @@ TEST(AdoptionQuota, TheHistoryThatEtcdHasHeldCausesAWarningWithAQuotaThatFits) {
 
 TEST(AdoptionProbes, LivenessPassesReadinessFailsAndClientsGetNoResponse) {
   const auto status_of = [](const std::string& line) {
-    return AnswerProbe(line + " HTTP/1.1", "waiting").substr(0, 12);
+    const size_t space = line.find(' '), mark = std::min(line.find('?'), line.size());
+    const std::string method = line.substr(0, space), path = line.substr(space + 1, mark - space - 1);
+    const std::string query = line.substr(std::min(mark + 1, line.size()));
+    return AnswerProbe({.method = method, .path = path, .query = query, .head = line}, "waiting")
+        .substr(0, 12);
   };
   for (const char* line :
        {"GET /livez", "GET /livez?verbose", "GET /health?exclude=NOSPACE&serializable=true"})

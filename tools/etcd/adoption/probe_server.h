@@ -5,35 +5,32 @@
 // clients move to another member as they do during a restart.
 #pragma once
 
-#include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
+#include "http_server/http_server.h"
 #include "keyway/authenticator.h"
 
 namespace keyway::etcd_flags {
 
-// Returns the whole response to a request that begins with this line, or an empty text if the request gets none.
-std::string AnswerProbe(std::string_view request_line, const std::string& activity);
+// Returns the whole response, or an empty text if the request gets none.
+std::string AnswerProbe(const http_server::Request& request, const std::string& activity);
 
 // It has one thread of its own, which ends with it.
 class ProbeServer {
  public:
-  ProbeServer();
-  ~ProbeServer();
-  ProbeServer(const ProbeServer&) = delete;
-  ProbeServer& operator=(const ProbeServer&) = delete;
-
   // Call it once. It fails if the node could not listen either. Without `maybe_tls`, TLS connections are closed.
   absl::Status Start(const std::vector<std::string>& urls, const kw_tls* maybe_tls);
   // Any thread may call it.
   void SetActivity(std::string text);
 
  private:
-  class Loop;
-  const std::unique_ptr<Loop> loop_;
+  std::mutex mutex_;
+  std::string activity_ = "reading etcd's files";  // Guarded by `mutex_`.
+  std::optional<http_server::Server> server_;
 };
 
 }  // namespace keyway::etcd_flags
