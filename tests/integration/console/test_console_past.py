@@ -177,7 +177,8 @@ def test_missing_records_are_explained(page, cluster):
     expect(find_card(page, "Requests")).to_be_visible()
 
     page.route(
-        "**/keyway/records", lambda route: route.fulfill(status=500, json={"code": 13, "message": "unreadable"})
+        "**/keyway/records",
+        lambda route: route.fulfill(status=500, json={"code": 13, "message": "unreadable"}),
     )
     page.get_by_label("Period", exact=True).select_option("5m")
     expect(page.locator(".past .notice")).to_contain_text("Unreadable")
