@@ -29,7 +29,10 @@ if(KEYWAY_CCACHE)
   add_compile_options("$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")
 endif()
 
-# keyway_optimize_lightly(TARGET...): uses -O1, for code that handles much data but is not on the path of every request.
+# The default is -O2. Every target with a loop over a store's records keeps it, and so does the main() of such a program,
+# because the linker takes the first copy of an inline function.
+
+# keyway_optimize_lightly(TARGET...): uses -O1, for background work and optional features.
 function(keyway_optimize_lightly)
   foreach(target ${ARGN})
     target_compile_options(${target} PRIVATE $<${KEYWAY_OPTIMIZED}:-O1>)
@@ -37,7 +40,7 @@ function(keyway_optimize_lightly)
   endforeach()
 endfunction()
 
-# keyway_compile_quickly(TARGET...): for tests, tools, and code that runs at the start or once a second. gcc compiles
+# keyway_compile_quickly(TARGET...): for tests, and code that runs at the start or once a second. gcc compiles
 # faster with -Og than with -O0. clang does not, but _FORTIFY_SOURCE needs some optimization.
 function(keyway_compile_quickly)
   set(options -Og $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)

@@ -33,14 +33,14 @@ keyway_host_library(keyway_system LIGHT FOLDER system
   SOURCES file_lines.cc log_outputs.cc real_clock.cc service_manager.cc stderr_logger.cc
   LIBS keyway_base keyway_text absl::cord absl::status)
 # keywayctl links this library, so it must not depend on the rest of the kernel.
-keyway_host_library(keyway_common COLD FOLDER common
+keyway_host_library(keyway_common FOLDER common
   SOURCES base_config.cc config_file.cc directory_swap.cc installation.cc machine_defaults.cc member_summary.cc
           start_undo.cc generated_cluster.cc store_engine.cc distribution.cc
   LIBS keyway_layout keyway_plugin_host keyway_process keyway_resources keyway_system)
-keyway_host_library(keyway_offline LIGHT FOLDER offline
+keyway_host_library(keyway_offline FOLDER offline
   SOURCES bulk_load.cc etcd_replay.cc imported_index.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc
   LIBS keyway_core keyway_etcd_codec keyway_etcd_file absl::status)
-keyway_host_library(keyway_data COLD FOLDER data
+keyway_host_library(keyway_data FOLDER data
   SOURCES auto_restore.cc data_directory.cc data_swap.cc directory_files.cc export.cc force_new_cluster.cc
           master_keys.cc recover.cc restore.cc staged_plugins.cc unused_data.cc
   LIBS keyway_common keyway_layout keyway_offline keyway_plugin_host keyway_system)
@@ -48,7 +48,7 @@ keyway_host_library(keyway_start COLD FOLDER start
   SOURCES client_urls.cc config_checks.cc core_options.cc readiness.cc silent_members.cc
           path_options.cc start_policy.cc warnings.cc
   LIBS keyway_common keyway_data)
-keyway_host_library(keyway_policy LIGHT FOLDER policy
+keyway_host_library(keyway_policy FOLDER policy
   SOURCES auto_compaction.cc autopilot.cc browse.cc change_warnings.cc history_scan.cc key_search.cc policy_host.cc
           copy_guard.cc quota_usage.cc rule_requests.cc slow_leader.cc space_guard.cc transfer_backoff.cc
   LIBS keyway_api keyway_limits keyway_sdk keyway_text)

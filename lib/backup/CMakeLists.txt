@@ -13,7 +13,6 @@ target_link_libraries(keyway_backup PUBLIC keyway_options keyway_etcd_file keywa
 
 target_sources(keyway_backup PRIVATE encrypted_file.cc continuous/catalog.cc continuous/chain_walk.cc continuous/names.cc
   continuous/segment_reader.cc continuous/segment_writer.cc continuous/block_compression.cc continuous/branches.cc)
-keyway_optimize_lightly(keyway_backup)
 
 keyway_test(NAME backup_test SOURCES backup_test.cc encrypted_file_test.cc continuous/continuous_test.cc s3/s3_test.cc
   continuous/block_compression_test.cc s3/signature_test.cc LIBS keyway_backup GTest::gmock)

@@ -17,7 +17,6 @@ add_library(keyway_etcd_messages STATIC EXCLUDE_FROM_ALL ${sources})
 target_include_directories(keyway_etcd_messages SYSTEM PUBLIC ${out})
 target_link_libraries(keyway_etcd_messages PUBLIC protobuf::libprotobuf-lite)
 target_compile_options(keyway_etcd_messages PRIVATE -w)  # Its warnings depend on the version of protoc.
-keyway_compile_quickly(keyway_etcd_messages)  # The frequent requests have a codec of their own.
 
 # What the files say, for those who translate or describe messages while they run: an array of bytes.
 add_custom_command(

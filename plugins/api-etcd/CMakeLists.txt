@@ -19,11 +19,11 @@ keyway_plugin(NAME api-etcd
   http2/body.cc http2/gzip.cc http2/header_values.cc http2/http2_session.cc http2/request_head.cc
   http2/short_replies.cc http2/stream.cc http2/stream_availability.cc http2/stream_reply.cc
   rpcs/large_range.cc rpcs/lock_election.cc rpcs/recipe.cc rpcs/rpc_cold.cc rpcs/rpc_snapshot.cc rpcs/rpc_stream.cc
-  rpcs/rpc_unary.cc
+  rpcs/rpc_browse.cc rpcs/rpc_unary.cc
   sockets/client_connections.cc sockets/connection.cc sockets/io_thread.cc sockets/poller.cc sockets/tls.cc
   COLD_SOURCES
   finding_monitor.cc options.cc plugin.cc http1/host_names.cc http1/http_mounts.cc
-  rpcs/reflection.cc rpcs/rpc_auth.cc rpcs/rpc_browse.cc rpcs/rpc_failover.cc rpcs/rpc_inspect.cc rpcs/rpc_limits.cc
+  rpcs/reflection.cc rpcs/rpc_auth.cc rpcs/rpc_failover.cc rpcs/rpc_inspect.cc rpcs/rpc_limits.cc
   rpcs/rpc_quotas.cc rpcs/rpc_records.cc rpcs/rpc_settings.cc rpcs/rpc_times.cc rpcs/rpc_top.cc rpcs/rpc_upgrade.cc
   rpcs/rpc_prefixes.cc sockets/endpoints.cc sockets/listener.cc
   LIBS keyway_limits keyway_release keyway_text keyway_tls_socket keyway_doctor keyway_etcd_codec keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2

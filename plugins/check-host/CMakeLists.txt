@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-keyway_plugin(NAME check-host LIGHT
+keyway_plugin(NAME check-host
   SOURCES plugin.cc instance_check.cc verdict.cc crash.cc poison.cc pending.cc
     store_shadow.cc checked_store.cc checked_log.cc checked_transport.cc checked_identity.cc checked_host.cc
     checked_admission.cc checked_http.cc reply_copy.cc left_threads.cc

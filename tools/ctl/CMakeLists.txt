@@ -56,13 +56,10 @@ target_link_libraries(keyway_ctl PUBLIC keyway_options keyway_release keyway_sdk
                       ${CMAKE_DL_LIBS})
 # Nearly every file needs these, and they take longer to parse than the rest to compile.
 target_precompile_headers(keyway_ctl PRIVATE ${KEYWAY_COMMON_HEADERS} <nlohmann/json.hpp> <etcd/rpc.pb.h>)
-# The tool waits for the network and the disk, so optimizing it would only lengthen the build.
-keyway_compile_quickly(keyway_ctl)
 set_target_properties(keyway_ctl PROPERTIES UNITY_BUILD_BATCH_SIZE 40)
 
 add_executable(keywayctl main.cc)
 target_link_libraries(keywayctl PRIVATE keyway_ctl keyway_build_info)
-keyway_compile_quickly(keywayctl)
 target_compile_options(keywayctl PRIVATE -fPIC)  # As in the precompiled header.
 target_precompile_headers(keywayctl REUSE_FROM keyway_ctl)
 keyway_relocatable(keywayctl)

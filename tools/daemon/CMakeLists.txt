@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keywayd_objects OBJECT main.cc signals.cc)
 target_link_libraries(keywayd_objects PUBLIC keyway_host keyway_build_info)
-keyway_compile_quickly(keywayd_objects)
 
 # keyway_daemon(NAME PLUGINS...): the program, with these plugins in it; it loads the others.
 function(keyway_daemon NAME)

@@ -31,7 +31,7 @@ keyway_relocatable(keyway-etcd)
 add_custom_command(TARGET keyway-etcd POST_BUILD
   COMMAND ${CMAKE_COMMAND} -E create_symlink keyway-etcd $<TARGET_FILE_DIR:keyway-etcd>/etcd)
 
-keyway_compile_quickly(keyway_etcd_flags keyway_etcd_adoption keyway-etcd)
+keyway_compile_quickly(keyway_etcd_flags)
 keyway_test(NAME etcd_flags_test SOURCES etcd_flags_test.cc settings_test.cc base_file_test.cc log_files_test.cc
             LIBS keyway_etcd_flags)
 keyway_test(NAME adoption_test SOURCES adoption/decision_test.cc adoption/etcd_copy_test.cc adoption/files_test.cc
