@@ -22,11 +22,7 @@
 #include "keyway/files.hpp"
 #include "keyway/trust.hpp"
 #include "layout/engine_files.h"
-
-#define KW_SWAP_TRY(call)                                             \
-  do {                                                                \
-    if (absl::Status failure = (call); !failure.ok()) return failure; \
-  } while (false)
+#include "status/propagate.h"
 
 namespace keyway {
 namespace {
@@ -68,7 +64,7 @@ absl::Status SyncEntry(const fs::path& path) {
 absl::Status SyncEntryTree(const fs::path& root) {
   std::error_code code;
   for (fs::recursive_directory_iterator at(root, code), end; !code && at != end; at.increment(code))
-    KW_SWAP_TRY(SyncEntry(at->path()));
+    KW_RETURN_IF_ERROR(SyncEntry(at->path()));
   return code ? MakeFileStatus(code.value(), "list", root) : SyncEntry(root);
 }
 
@@ -91,7 +87,7 @@ void GiveToOwnerOf(const fs::path& model, const fs::path& path) {
 }
 
 absl::Status CreateWorkDirectory(const fs::path& path) {
-  KW_SWAP_TRY(MakeFileStatus(::mkdir(path.c_str(), 0700) == 0 ? 0 : errno, "create", path));
+  KW_RETURN_IF_ERROR(MakeFileStatus(::mkdir(path.c_str(), 0700) == 0 ? 0 : errno, "create", path));
   GiveToOwnerOf(path.parent_path(), path);
   return absl::OkStatus();
 }
@@ -159,7 +155,8 @@ std::string DirectorySwap::GetNewPath(const std::string& directory) {
 
 absl::Status DirectorySwap::LockWork(const PluginDirectory& directory) {
   const fs::path work = GetWorkPath(directory.path);
-  for (const char* name : {kNewName, kReadyName, kOldName}) KW_SWAP_TRY(CheckNoForeignLinks(work / name));
+  for (const char* name : {kNewName, kReadyName, kOldName})
+    KW_RETURN_IF_ERROR(CheckNoForeignLinks(work / name));
   const int file = locks_.emplace_back(work, O_RDONLY | O_DIRECTORY | O_NOFOLLOW).get();
   if (file < 0) return MakeFileStatus(errno, "open", work);
   if (::flock(file, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) return absl::OkStatus();
@@ -193,7 +190,7 @@ void DirectorySwap::Unlock() {
 absl::Status DirectorySwap::FinishCommitted() {
   for (const PluginDirectory& first : directories_) {
     bool is_present = false;
-    KW_SWAP_TRY(CheckPresence(GetWorkPath(first.path) / kRecordName, &is_present));
+    KW_RETURN_IF_ERROR(CheckPresence(GetWorkPath(first.path) / kRecordName, &is_present));
     if (!is_present) continue;
     absl::Status status;
     for (const PluginDirectory& directory : directories_) {
@@ -203,17 +200,17 @@ absl::Status DirectorySwap::FinishCommitted() {
     if (status.ok()) status = LockOldFiles();
     if (status.ok()) status = Finish(first);
     Unlock();
-    KW_SWAP_TRY(status);
+    KW_RETURN_IF_ERROR(status);
   }
   return absl::OkStatus();
 }
 
 absl::Status DirectorySwap::CleanUp() {
-  KW_SWAP_TRY(FinishCommitted());
+  KW_RETURN_IF_ERROR(FinishCommitted());
   for (const PluginDirectory& directory : directories_) {
     const fs::path work = GetWorkPath(directory.path);
     bool is_present = false;
-    KW_SWAP_TRY(CheckPresence(work, &is_present));
+    KW_RETURN_IF_ERROR(CheckPresence(work, &is_present));
     if (!is_present) continue;
     const size_t lock_count = locks_.size();
     std::vector<fs::path> old_files;
@@ -228,7 +225,7 @@ absl::Status DirectorySwap::CleanUp() {
     }
     if (status.ok()) status = DeleteEntry(work);
     if (locks_.size() > lock_count) locks_.pop_back();
-    KW_SWAP_TRY(status);
+    KW_RETURN_IF_ERROR(status);
   }
   return absl::OkStatus();
 }
@@ -255,16 +252,16 @@ absl::Status DirectorySwap::CheckSpace(const SpaceNeed& need) const {
 }
 
 absl::Status DirectorySwap::Begin(const SpaceNeed& need) {
-  KW_SWAP_TRY(CleanUp());
-  KW_SWAP_TRY(CheckSpace(need));
+  KW_RETURN_IF_ERROR(CleanUp());
+  KW_RETURN_IF_ERROR(CheckSpace(need));
   for (const PluginDirectory& directory : directories_) {
     const fs::path work = GetWorkPath(directory.path);
-    KW_SWAP_TRY(CheckNoForeignLinks(directory.path));
-    KW_SWAP_TRY(CreateSyncedDirectories(directory.path, &created_paths_));
-    KW_SWAP_TRY(CreateWorkDirectory(work));
+    KW_RETURN_IF_ERROR(CheckNoForeignLinks(directory.path));
+    KW_RETURN_IF_ERROR(CreateSyncedDirectories(directory.path, &created_paths_));
+    KW_RETURN_IF_ERROR(CreateWorkDirectory(work));
     work_paths_.push_back(work);
-    KW_SWAP_TRY(LockWork(directory));
-    for (const char* name : {kNewName, kOldName}) KW_SWAP_TRY(CreateWorkDirectory(work / name));
+    KW_RETURN_IF_ERROR(LockWork(directory));
+    for (const char* name : {kNewName, kOldName}) KW_RETURN_IF_ERROR(CreateWorkDirectory(work / name));
   }
   return absl::OkStatus();
 }
@@ -285,7 +282,7 @@ absl::Status DirectorySwap::WriteRecord(const SwapPlan& plan) {
     const std::string name = std::string(entry_names::kSetAsidePrefix) + std::to_string(number);
     bool is_taken = false;
     for (const PluginDirectory& directory : directories_) {
-      if (!is_taken) KW_SWAP_TRY(CheckPresence(fs::path(directory.path) / name, &is_taken));
+      if (!is_taken) KW_RETURN_IF_ERROR(CheckPresence(fs::path(directory.path) / name, &is_taken));
     }
     if (!is_taken) kept_name_ = name;
   }
@@ -301,16 +298,16 @@ absl::Status DirectorySwap::WriteRecord(const SwapPlan& plan) {
   if (file.get() < 0 || !layout::WriteAll(file.get(), text)) return MakeFileStatus(errno, "write", draft);
   GiveToOwnerOf(work, draft);
   for (const fs::path& each : work_paths_) {
-    KW_SWAP_TRY(SyncEntryTree(each));
-    KW_SWAP_TRY(SyncEntry(each.parent_path()));
+    KW_RETURN_IF_ERROR(SyncEntryTree(each));
+    KW_RETURN_IF_ERROR(SyncEntry(each.parent_path()));
   }
   return MoveEntry(draft, work / kRecordName);
 }
 
 absl::Status DirectorySwap::Commit(const SwapPlan& plan) {
   if (directories_.empty()) return absl::OkStatus();
-  KW_SWAP_TRY(LockOldFiles());
-  KW_SWAP_TRY(WriteRecord(plan));
+  KW_RETURN_IF_ERROR(LockOldFiles());
+  KW_RETURN_IF_ERROR(WriteRecord(plan));
   is_committed_ = true;
   const absl::Status status = Finish(directories_.front());
   Unlock();
@@ -334,12 +331,12 @@ std::vector<std::string> DirectorySwap::ListKeptPaths() const {
 absl::Status DirectorySwap::Finish(const PluginDirectory& first) {
   const fs::path work = GetWorkPath(first.path);
   const absl::StatusOr<Record> record = Record::Read(work / kRecordName);
-  KW_SWAP_TRY(record.status());
-  KW_SWAP_TRY(SyncEntry(work));
+  KW_RETURN_IF_ERROR(record.status());
+  KW_RETURN_IF_ERROR(SyncEntry(work));
   bool is_untouched = false;
-  KW_SWAP_TRY(CheckPresence(work / kNewName, &is_untouched));
-  if (is_untouched) KW_SWAP_TRY(SwapOtherDirectories(first, *record));
-  KW_SWAP_TRY(SwapFiles(first.path, record->directories.front().plugin, record->kept_name));
+  KW_RETURN_IF_ERROR(CheckPresence(work / kNewName, &is_untouched));
+  if (is_untouched) KW_RETURN_IF_ERROR(SwapOtherDirectories(first, *record));
+  KW_RETURN_IF_ERROR(SwapFiles(first.path, record->directories.front().plugin, record->kept_name));
   for (const PluginDirectory& directory : directories_) {
     if (&directory != &first) ::rmdir(GetWorkPath(directory.path).c_str());
   }
@@ -352,20 +349,20 @@ absl::Status DirectorySwap::SwapOtherDirectories(const PluginDirectory& first, c
   for (const PluginDirectory& other : std::views::drop(record.directories, 1)) {
     const auto found = std::ranges::find(directories_, other.kind, &PluginDirectory::kind);
     bool is_present = false;
-    if (found != directories_.end()) KW_SWAP_TRY(CheckPresence(GetWorkPath(found->path), &is_present));
+    if (found != directories_.end()) KW_RETURN_IF_ERROR(CheckPresence(GetWorkPath(found->path), &is_present));
     if (!is_present) {
       return absl::FailedPreconditionError(absl::StrCat(
           "`", record.command, "` was interrupted in ", first.path, ", and its new ", other.kind,
           " cannot be found. Start the member or run that command again, with the same [", other.kind,
           "] dir. If that directory is lost, move ", GetWorkPath(first.path).string(), " elsewhere first"));
     }
-    KW_SWAP_TRY(SwapFiles(found->path, other.plugin, record.kept_name));
+    KW_RETURN_IF_ERROR(SwapFiles(found->path, other.plugin, record.kept_name));
   }
   if (!record.sets_token_aside || data_dir_.empty()) return absl::OkStatus();
   const fs::path token = fs::path(data_dir_) / "cluster-token";
   bool has_token = false;
-  KW_SWAP_TRY(CheckPresence(token, &has_token));
-  if (has_token) KW_SWAP_TRY(MoveEntry(token, token.string() + "." + record.kept_name));
+  KW_RETURN_IF_ERROR(CheckPresence(token, &has_token));
+  if (has_token) KW_RETURN_IF_ERROR(MoveEntry(token, token.string() + "." + record.kept_name));
   const absl::Status status = SyncEntry(data_dir_);
   return absl::IsNotFound(status) ? absl::OkStatus() : status;
 }
@@ -374,19 +371,19 @@ absl::Status DirectorySwap::MoveOldFiles(const fs::path& directory, const std::s
   const fs::path work = GetWorkPath(directory);
   std::error_code code;
   const std::vector<fs::path> entries = layout::ListPluginEntries(directory, &code);
-  KW_SWAP_TRY(MakeFileStatus(code.value(), "list", directory));
+  KW_RETURN_IF_ERROR(MakeFileStatus(code.value(), "list", directory));
   for (const fs::path& entry : entries) {
     const std::string name = entry.filename();
     bool has_successor = false;
-    KW_SWAP_TRY(CheckPresence(work / kNewName / name, &has_successor));
+    KW_RETURN_IF_ERROR(CheckPresence(work / kNewName / name, &has_successor));
     // The held lock file stays until the new one replaces it.
     const bool is_old = name == entry_names::kLock ? !has_successor
                                                    : has_successor || layout::IsWrittenByPlugin(plugin, name);
     bool holds_directory = false;
-    if (is_old) KW_SWAP_TRY(CheckHoldsDirectory(entry, directories_, &holds_directory));
-    if (is_old && !holds_directory) KW_SWAP_TRY(MoveEntry(entry, work / kOldName / name));
+    if (is_old) KW_RETURN_IF_ERROR(CheckHoldsDirectory(entry, directories_, &holds_directory));
+    if (is_old && !holds_directory) KW_RETURN_IF_ERROR(MoveEntry(entry, work / kOldName / name));
   }
-  KW_SWAP_TRY(SyncEntry(work / kOldName));
+  KW_RETURN_IF_ERROR(SyncEntry(work / kOldName));
   return SyncEntry(directory);
 }
 
@@ -395,24 +392,24 @@ absl::Status DirectorySwap::SwapFiles(const fs::path& directory, const std::stri
                                       const std::string& kept_name) {
   const fs::path work = GetWorkPath(directory), ready = work / kReadyName, old = work / kOldName;
   bool has_new = false;
-  KW_SWAP_TRY(CheckPresence(work / kNewName, &has_new));
+  KW_RETURN_IF_ERROR(CheckPresence(work / kNewName, &has_new));
   if (has_new) {
-    KW_SWAP_TRY(MoveOldFiles(directory, plugin));
-    KW_SWAP_TRY(MoveEntry(work / kNewName, ready));
+    KW_RETURN_IF_ERROR(MoveOldFiles(directory, plugin));
+    KW_RETURN_IF_ERROR(MoveEntry(work / kNewName, ready));
   }
-  KW_SWAP_TRY(SyncEntry(work));
+  KW_RETURN_IF_ERROR(SyncEntry(work));
   std::vector<fs::path> entries;
-  KW_SWAP_TRY(ListAllEntries(ready, &entries));
+  KW_RETURN_IF_ERROR(ListAllEntries(ready, &entries));
   ::flock(locks_.emplace_back(ready / entry_names::kLock, O_RDWR | O_NOFOLLOW | O_NONBLOCK).get(),
           LOCK_EX | LOCK_NB);
-  for (const fs::path& entry : entries) KW_SWAP_TRY(MoveEntry(entry, directory / entry.filename()));
-  KW_SWAP_TRY(SyncEntry(directory));
-  KW_SWAP_TRY(DeleteEntry(ready));
-  KW_SWAP_TRY(ListAllEntries(old, &entries));
+  for (const fs::path& entry : entries) KW_RETURN_IF_ERROR(MoveEntry(entry, directory / entry.filename()));
+  KW_RETURN_IF_ERROR(SyncEntry(directory));
+  KW_RETURN_IF_ERROR(DeleteEntry(ready));
+  KW_RETURN_IF_ERROR(ListAllEntries(old, &entries));
   std::erase(entries, old / entry_names::kLock);
-  KW_SWAP_TRY(kept_name.empty() || entries.empty() ? DeleteEntry(old)
-                                                   : MoveEntry(old, directory / kept_name));
-  KW_SWAP_TRY(SyncEntry(directory));
+  KW_RETURN_IF_ERROR(kept_name.empty() || entries.empty() ? DeleteEntry(old)
+                                                          : MoveEntry(old, directory / kept_name));
+  KW_RETURN_IF_ERROR(SyncEntry(directory));
   return SyncEntry(work);
 }
 
@@ -425,10 +422,10 @@ absl::Status CreateSyncedDirectories(const fs::path& path, std::vector<fs::path>
     const fs::path parent = prefix;
     prefix /= part;
     if (::access(prefix.c_str(), F_OK) == 0) continue;
-    KW_SWAP_TRY(MakeFileStatus(::mkdir(prefix.c_str(), 0700) == 0 ? 0 : errno, "create", prefix));
+    KW_RETURN_IF_ERROR(MakeFileStatus(::mkdir(prefix.c_str(), 0700) == 0 ? 0 : errno, "create", prefix));
     const absl::Status status = SyncEntry(parent);
     if (!status.ok()) ::rmdir(prefix.c_str());  // The next attempt must sync it again.
-    KW_SWAP_TRY(status);
+    KW_RETURN_IF_ERROR(status);
     created->push_back(prefix);
   }
   return MakeFileStatus(code.value(), "resolve", path);
@@ -456,5 +453,3 @@ std::vector<fs::path> ListKeptDirectories(const fs::path& directory) {
 }
 
 }  // namespace keyway
-
-#undef KW_SWAP_TRY

@@ -17,6 +17,7 @@
 #include "kernel/mvcc/mvcc.h"
 #include "kernel/state/upkeep.h"
 #include "keyway/message_fields.hpp"
+#include "status/propagate.h"
 
 namespace keyway::core {
 namespace {
@@ -258,7 +259,7 @@ absl::Status EtcdReplay::AddAuthChange(uint32_t kind, std::string_view body, con
     return absl::UnimplementedError(absl::StrCat("a request of the unknown kind ", kind));
   if (!sender.is_admin) return absl::OkStatus();
   auth::Change change;
-  if (absl::Status status = DecodeAuthChange(*request, body, &change); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(DecodeAuthChange(*request, body, &change));
   const Outcome outcome = users_.Apply(change);
   (void)users_.TakeItems();
   if (outcome.detail == KW_DETAIL_REQUEST_TOO_LARGE)

@@ -14,6 +14,7 @@
 #include "backup/read/remote_backup.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/slice.hpp"
+#include "status/propagate.h"
 
 namespace keyway {
 namespace {
@@ -49,7 +50,7 @@ absl::Status BackupState::Open(BackupFolder* folder, BackupChain* chain, const C
   for (size_t i = 0; i < chain->files.size() && result.ok() && !IsDone(); ++i)
     result = ReplayFile(&chain->files[i], &fingerprinter);
   if (result.ok() && !IsDone() && !chain->segments.segments.empty()) {
-    if (absl::Status status = folder->PrepareReading(); !status.ok()) return status;
+    KW_RETURN_IF_ERROR(folder->PrepareReading());
     result = continuous::WalkChain(folder->source, chain->segments, this);
     is_encrypted_ = is_encrypted_ || !result.master_key_id.empty();
   }

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "status/propagate.h"
 
 namespace keyway::backup {
 
@@ -90,7 +91,7 @@ absl::Status ForkWatch::ReportRivals(const std::vector<ChainHead>& heads, const 
   if (chain.mark.branch != 0) own.id = chain.mark.branch;
   if (mark_ms != 0) {
     const int64_t next_check_ms = std::exchange(next_check_ms_, 0);
-    if (absl::Status status = context_.ConfirmCurrent(); !status.ok()) return status;
+    KW_RETURN_IF_ERROR(context_.ConfirmCurrent());
     hold_->Tick();
     if (context_.MonoMs() < restart_ms_ + kFenceWaitMs || hold_->GetHistory().record != record)
       return absl::OkStatus();

@@ -16,6 +16,7 @@
 #include "destination.h"
 #include "keyway/backup_encoder.hpp"
 #include "keyway/cipher.hpp"
+#include "status/propagate.h"
 
 namespace keyway::backup {
 namespace {
@@ -90,7 +91,7 @@ class FullBackupWriter {
       const std::string pages = encoder_.TakeOutput();
       digest.Add(pages);
       if (!(encryptor ? append(encryptor->Add(pages)) : append(pages))) return ToStatus(output.Finish());
-      if (absl::Status status = ReadChunk(); !status.ok()) return status;
+      KW_RETURN_IF_ERROR(ReadChunk());
     }
     std::string end = digest.End();
     if (encryptor) {

@@ -3,6 +3,7 @@
 
 #include "destination.h"
 #include "keyway/slice.hpp"
+#include "status/propagate.h"
 
 namespace keyway::backup {
 
@@ -42,7 +43,7 @@ void HoldKeeper::Require(int64_t revision) {
 
 absl::Status HoldKeeper::CheckReached(int64_t revision, uint64_t raft_index) {
   if (revision <= Load(context_->node->revision) && raft_index <= applied_index_) return absl::OkStatus();
-  if (absl::Status status = context_->ConfirmCurrent(); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(context_->ConfirmCurrent());
   const std::lock_guard lock(mutex_);
   const Answer answer = Renew();
   if (!answer.ok())

@@ -10,6 +10,7 @@
 #include "backup/continuous/segment_writer.h"
 #include "chain_index.h"
 #include "destination.h"
+#include "status/propagate.h"
 
 namespace keyway::backup {
 
@@ -241,7 +242,7 @@ absl::Status Upkeep::DeleteReplaced(const SegmentName& tip) {
     };
     if (std::ranges::none_of(due, overlaps)) continue;
     continuous::StepVisitor ignored;
-    if (absl::Status status = Read(kept, &ignored); !status.ok()) return status;
+    KW_RETURN_IF_ERROR(Read(kept, &ignored));
   }
   for (const SegmentName& name : due) {
     const PlaceStatus status = Remove(name.ToText());

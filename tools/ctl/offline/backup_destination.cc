@@ -20,6 +20,7 @@
 #include "backup/read/remote_backup.h"
 #include "host/common/member_summary.h"
 #include "output/progress.h"
+#include "status/propagate.h"
 
 namespace keyway::ctl {
 namespace {
@@ -112,7 +113,7 @@ absl::StatusOr<std::set<uint64_t>> QueryWriterIds(const BackupDestination& desti
   const absl::StatusOr<std::string> bytes =
       RunTextQuery(destination, timeout, [](BackupFolder* folder) -> absl::StatusOr<std::string> {
         if (IsMissingDirectory(folder->where)) return std::string();
-        if (absl::Status status = folder->FindChains(); !status.ok()) return status;
+        KW_RETURN_IF_ERROR(folder->FindChains());
         std::set<uint64_t> ids;
         for (BackupHistory& history : folder->histories) {
           if (history.cluster == 0)
@@ -139,7 +140,7 @@ absl::StatusOr<int64_t> QueryHighestRevision(const BackupDestination& destinatio
                                              std::chrono::nanoseconds timeout) {
   return RunFolderQuery(destination, timeout, [](BackupFolder* folder) -> absl::StatusOr<int64_t> {
     if (IsMissingDirectory(folder->where)) return 0;
-    if (absl::Status status = folder->FindChains(); !status.ok()) return status;
+    KW_RETURN_IF_ERROR(folder->FindChains());
     return folder->FindHighestRevision();
   });
 }
@@ -163,7 +164,7 @@ absl::StatusOr<int64_t> QueryHighestManualRevision(const BackupDestination& dest
                                                    std::chrono::nanoseconds timeout) {
   return RunFolderQuery(destination, timeout, [](BackupFolder* folder) -> absl::StatusOr<int64_t> {
     if (IsMissingDirectory(folder->where)) return 0;
-    if (absl::Status status = folder->FindChains(); !status.ok()) return status;
+    KW_RETURN_IF_ERROR(folder->FindChains());
     return ReadHighestManualRevision(folder);
   });
 }

@@ -17,6 +17,7 @@
 #include "layout/programs.h"
 #include "output/output.h"
 #include "plugin/sdk_prefix.h"
+#include "status/propagate.h"
 
 namespace keyway::ctl {
 namespace {
@@ -44,7 +45,7 @@ absl::Status BuildWithCargo(const fs::path& source, const fs::path& target, cons
   std::string text;
   if (ReadDocumentFile(manifest, size_t{1} << 20, &text).empty() &&
       text.find(kRustSdkLink) != std::string::npos) {
-    if (absl::Status linked = LinkRustSdk(source, sdk); !linked.ok()) return linked;
+    KW_RETURN_IF_ERROR(LinkRustSdk(source, sdk));
   }
   return RunBuildTool({"cargo", "build", "--release", "--manifest-path", manifest, "--target-dir", target});
 }

@@ -15,6 +15,7 @@
 #include "keyway/replace_file.hpp"
 #include "keyway/trust.hpp"
 #include "layout/disk_files.h"
+#include "status/propagate.h"
 
 namespace keyway::etcd_flags {
 
@@ -160,7 +161,7 @@ void AdoptionFiles::DeleteAttempts() const {
 }
 
 absl::Status AdoptionFiles::CheckLeftovers() const {
-  if (absl::Status status = CheckLinks(); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(CheckLinks());
   std::error_code code;
   for (const std::string& path : {snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kRestoredDir}) {
     if (IsPresent(path) && !fs::is_empty(path, code))
@@ -175,7 +176,7 @@ bool AdoptionFiles::LacksDatabaseLink() const {
 }
 
 absl::Status AdoptionFiles::LinkDatabase() const {
-  if (absl::Status status = CheckLinks(); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(CheckLinks());
   std::error_code ignored;
   fs::create_symlink(kAdoptedDatabaseLink, GetDatabasePath(), ignored);
   return SyncDirectory(snap_dir_);

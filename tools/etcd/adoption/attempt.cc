@@ -15,6 +15,7 @@
 #include "host/system/service_manager.h"
 #include "kernel/base/check.h"
 #include "layout/disk_files.h"
+#include "status/propagate.h"
 #include "subprocess.h"
 
 namespace keyway::etcd_flags {
@@ -51,13 +52,13 @@ AdoptionAttempt::AdoptionAttempt(const Settings& settings, const AdoptionFiles& 
 
 absl::Status AdoptionAttempt::Prepare(const Outside& outside, const PrepareAttempt& prepare,
                                       const LogOutputs& log) {
-  if (absl::Status status = copy_.Open(MakeCopyOptions(settings_, files_)); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(copy_.Open(MakeCopyOptions(settings_, files_)));
   own_ = copy_.report();
   own_.is_sealed = files_.IsSealed();
   std::vector<std::string> warnings = copy_.warnings();
-  if (absl::Status status = CheckFlags(settings_, copy_, &warnings); !status.ok()) return status;
-  if (absl::Status status = CheckNotEncrypting(outside.base); !status.ok()) return status;
-  if (absl::Status status = files_.CheckLeftovers(); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(CheckFlags(settings_, copy_, &warnings));
+  KW_RETURN_IF_ERROR(CheckNotEncrypting(outside.base));
+  KW_RETURN_IF_ERROR(files_.CheckLeftovers());
   files_.DeleteAttempts();
   Plan plan;
   Settings planned = settings_;
@@ -129,7 +130,7 @@ absl::Status AdoptionAttempt::Run() {
     if (source.last > source_last_ && source.members.contains(own_.member_id)) {
       source_last_ = source.last;
       record_.SetSource(source);
-      if (absl::Status status = exchange_->SetMembers(source.members); !status.ok()) return status;
+      KW_RETURN_IF_ERROR(exchange_->SetMembers(source.members));
     }
     const Decision decision = Decide(own_.member_id, reports, exchange_->has_formed());
     if (decision.action == Action::kRefuse) {
@@ -219,7 +220,7 @@ absl::Status AdoptionAttempt::ImportAndHash(const Reports& reports) {
   if (IsEstimateClose(member_)) {
     ImportedData least = EstimateImport(copy_.EstimateStore(), member_);
     least = {.store_bytes = least.store_bytes / 10 * 8};
-    if (absl::Status status = CheckSpace(least, SpaceUse::kImport, files_); !status.ok()) return status;
+    KW_RETURN_IF_ERROR(CheckSpace(least, SpaceUse::kImport, files_));
   }
   // The hash runs beside the import, so that the database is read from the disk once.
   auto fingerprints =
@@ -327,13 +328,13 @@ absl::Status AdoptionAttempt::SealDirectory() {
 
 absl::Status AdoptionAttempt::Commit(uint64_t imported_attempt) {
   KW_CHECK(imported_attempt == 0 ? exchange_->has_formed() : own_.import.id != 0);
-  if (absl::Status status = own_.is_sealed ? absl::OkStatus() : SealDirectory(); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(own_.is_sealed ? absl::OkStatus() : SealDirectory());
   KW_CHECK(files_.IsSealed());
   // The phase stays if saving fails, because the file may be committed even so, and then needs the import.
   record_.phase = AdoptionPhase::kCommitted;
   record_.imported_attempt = imported_attempt;
   record_.flags_checksum = ChecksumMemberFlags(settings_);
-  if (absl::Status status = files_.Save(record_); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(files_.Save(record_));
   LogCommit();
   return absl::OkStatus();
 }

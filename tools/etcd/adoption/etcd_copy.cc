@@ -12,6 +12,7 @@
 #include "host/common/record_limit.h"
 #include "kernel/base/coding.h"
 #include "kernel/base/log.h"
+#include "status/propagate.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -96,7 +97,7 @@ absl::Status EtcdCopy::Open(const Options& options) {
     return absl::FailedPreconditionError(database_path_ + " is in use by a running etcd. Stop it first");
   is_locked_ = options.locks;
   EtcdClusterSources sources = {.snap_dir = options.snap_dir, .learners_max = options.learners_max};
-  if (absl::Status status = ReadDatabase(locked_file_, &sources); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(ReadDatabase(locked_file_, &sources));
   if (const std::string error = ReadEtcdWal(options.wal_dir, &wal_); !error.empty())
     return absl::DataLossError(error + kRestartEtcd + ". Give Keyway the same --wal-dir as etcd");
   if (options.locks && !wal_.torn_record.empty())
@@ -108,7 +109,7 @@ absl::Status EtcdCopy::Open(const Options& options) {
         options.snap_dir, "/", absl::Hex(wal_.snapshots.back().index, absl::kZeroPad16), ".snap.db");
     if (snapshot_file_.emplace().Open(path) == 0) {
       database_path_ = path;
-      if (absl::Status status = ReadDatabase(*snapshot_file_, &sources); !status.ok()) return status;
+      KW_RETURN_IF_ERROR(ReadDatabase(*snapshot_file_, &sources));
     }
   }
   const uint64_t applied = report_.applied_index = sources.applied_index;
@@ -124,7 +125,7 @@ absl::Status EtcdCopy::Open(const Options& options) {
   report_.term = std::max(wal_.term, report_.last.term);
   report_.cluster_id = wal_.cluster_id;
   report_.member_id = wal_.member_id;
-  if (absl::Status status = ReadAlarms(sources.buckets); !status.ok()) return status;
+  KW_RETURN_IF_ERROR(ReadAlarms(sources.buckets));
   return ReadMembers(options, sources);
 }
 
