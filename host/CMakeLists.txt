@@ -36,10 +36,10 @@ keyway_host_library(keyway_system LIGHT FOLDER system
 keyway_host_library(keyway_common FOLDER common
   SOURCES base_config.cc config_file.cc directory_swap.cc installation.cc machine_defaults.cc member_summary.cc
           start_undo.cc generated_cluster.cc store_engine.cc distribution.cc
-  LIBS keyway_layout keyway_plugin_host keyway_process keyway_resources keyway_system)
+  LIBS keyway_layout keyway_plugin_host keyway_process keyway_resources keyway_status keyway_system)
 keyway_host_library(keyway_offline FOLDER offline
   SOURCES bulk_load.cc etcd_replay.cc imported_index.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc
-  LIBS keyway_core keyway_etcd_codec keyway_etcd_file absl::status)
+  LIBS keyway_core keyway_etcd_codec keyway_etcd_file keyway_status)
 keyway_host_library(keyway_data FOLDER data
   SOURCES auto_restore.cc data_directory.cc data_swap.cc directory_files.cc export.cc force_new_cluster.cc
           master_keys.cc recover.cc restore.cc staged_plugins.cc unused_data.cc

@@ -7,7 +7,7 @@ find_package(nlohmann_json REQUIRED)
 add_library(keyway_backup STATIC name.cc bucket.cc place.cc place_status.cc s3/xml.cc s3/profiles.cc s3/settings.cc s3/reply.cc
   s3/credential_source.cc s3/credentials.cc s3/client.cc s3/object_list.cc)
 target_include_directories(keyway_backup PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/.. ${CURL_INCLUDE_DIRS})
-target_link_libraries(keyway_backup PUBLIC keyway_options keyway_etcd_file keyway_layout ${CMAKE_DL_LIBS} OpenSSL::Crypto
+target_link_libraries(keyway_backup PUBLIC keyway_options keyway_etcd_file keyway_layout keyway_status ${CMAKE_DL_LIBS} OpenSSL::Crypto
   absl::cord absl::status absl::statusor absl::strings
   PRIVATE keyway_release ${KEYWAY_ZSTD_LIBRARY} EXPAT::EXPAT nlohmann_json::nlohmann_json)
 

@@ -74,13 +74,15 @@ absl::Status CompareLimits(Cluster* source, Cluster* target, RequestLimits known
     facts->source_allows_larger_requests = own.bytes_max > known.bytes_max;
     facts->source_allows_more_operations = own.operations_max > known.operations_max;
   } else if (known.bytes_max != 0 && !facts->source.is_keyway) {
-    KW_MIGRATE_LET(larger, AcceptsRead(source, 1, known.bytes_max + kEtcdMessageOverheadBytes + kSlackBytes));
-    KW_MIGRATE_LET(more, AcceptsRead(source, known.operations_max + 1, 1));
+    KW_ASSIGN_OR_RETURN(const auto larger,
+                        AcceptsRead(source, 1, known.bytes_max + kEtcdMessageOverheadBytes + kSlackBytes));
+    KW_ASSIGN_OR_RETURN(const auto more, AcceptsRead(source, known.operations_max + 1, 1));
     facts->source_allows_larger_requests = larger;
     facts->source_allows_more_operations = more;
   } else if (own.bytes_max != 0 && !facts->target.is_keyway) {
-    KW_MIGRATE_LET(as_large, AcceptsRead(target, 1, own.bytes_max + kEtcdMessageOverheadBytes - kSlackBytes));
-    KW_MIGRATE_LET(as_many, AcceptsRead(target, own.operations_max, 1));
+    KW_ASSIGN_OR_RETURN(const auto as_large,
+                        AcceptsRead(target, 1, own.bytes_max + kEtcdMessageOverheadBytes - kSlackBytes));
+    KW_ASSIGN_OR_RETURN(const auto as_many, AcceptsRead(target, own.operations_max, 1));
     facts->source_allows_larger_requests = !as_large;
     facts->source_allows_more_operations = !as_many;
   }
@@ -88,12 +90,12 @@ absl::Status CompareLimits(Cluster* source, Cluster* target, RequestLimits known
 }
 
 absl::Status DescribeSource(Cluster* source, CheckFacts* facts) {
-  KW_MIGRATE_LET(server, source->Describe());
-  KW_MIGRATE_LET(leases, source->ListLeases());
+  KW_ASSIGN_OR_RETURN(const auto server, source->Describe());
+  KW_ASSIGN_OR_RETURN(const auto leases, source->ListLeases());
   facts->source = server;
   facts->lease_count = std::ssize(leases);
   etcdserverpb::AlarmResponse alarms;
-  KW_MIGRATE_TRY(source->Call(kAlarm, {}, &alarms));
+  KW_RETURN_IF_ERROR(source->Call(kAlarm, {}, &alarms));
   for (const etcdserverpb::AlarmMember& alarm : alarms.alarms()) {
     if (alarm.memberid() == migration::kFenceMemberId) continue;
     facts->source_alarms.push_back(
@@ -101,7 +103,7 @@ absl::Status DescribeSource(Cluster* source, CheckFacts* facts) {
                      HexId(alarm.memberid())));
   }
   etcdserverpb::AuthUserListResponse users;
-  KW_MIGRATE_TRY(source->Call(kUserList, {}, &users));
+  KW_RETURN_IF_ERROR(source->Call(kUserList, {}, &users));
   facts->user_count = users.users_size();
   etcdserverpb::AuthStatusResponse auth;
   facts->has_authentication =
@@ -122,7 +124,7 @@ absl::Status DescribeSource(Cluster* source, CheckFacts* facts) {
 absl::Status MeasureKeys(Cluster* source, CheckFacts* facts) {
   KeyPages pages(&source->client(), "", 0, /*keys_only=*/false, /*page_keys_max=*/8192);
   for (mvccpb::KeyValue pair;; ++facts->key_count) {
-    KW_MIGRATE_TRY(source->Explain(pages.ReadNext(&pair).code));
+    KW_RETURN_IF_ERROR(source->Explain(pages.ReadNext(&pair).code));
     if (pair.key().empty()) return absl::OkStatus();
     const auto bytes = static_cast<int64_t>(pair.key().size() + pair.value().size());
     if (bytes <= facts->largest_record_bytes) continue;
@@ -132,7 +134,7 @@ absl::Status MeasureKeys(Cluster* source, CheckFacts* facts) {
 }
 
 absl::StatusOr<RequestLimits> DescribeRunningTarget(Cluster* target, CheckFacts* facts) {
-  KW_MIGRATE_LET(server, target->Describe());
+  KW_ASSIGN_OR_RETURN(const auto server, target->Describe());
   facts->target = server;
   return server.is_keyway ? ReadKeywayLimits(target, nullptr) : RequestLimits();
 }
@@ -142,7 +144,7 @@ absl::StatusOr<RequestLimits> DescribeConfiguredTarget(const RestoreFlags& place
   RequestLimits limits = kDefaultLimits;
   std::filesystem::path directory = place.data_directory;
   if (!place.config_file.empty()) {
-    KW_MIGRATE_LET(member, ReadMemberSummary(place.config_file, place.data_directory));
+    KW_ASSIGN_OR_RETURN(const auto member, ReadMemberSummary(place.config_file, place.data_directory));
     facts->target.quota_bytes = static_cast<int64_t>(member.quota_bytes);
     facts->target_lacks_password_plugin = !member.has_password_plugin;
     limits = {static_cast<int64_t>(member.request_bytes_max), static_cast<int64_t>(member.txn_ops_max)};
@@ -193,8 +195,8 @@ absl::Status RunCheck(Clusters* clusters, const MigrationFlags& flags) {
   Cluster* const source = &(*clusters)[flags.goes_back ? Side::kNew : Side::kOld];
   Cluster* const target = &(*clusters)[flags.goes_back ? Side::kOld : Side::kNew];
   CheckFacts facts;
-  KW_MIGRATE_TRY(DescribeSource(source, &facts));
-  KW_MIGRATE_TRY(MeasureKeys(source, &facts));
+  KW_RETURN_IF_ERROR(DescribeSource(source, &facts));
+  KW_RETURN_IF_ERROR(MeasureKeys(source, &facts));
   const bool asks_target = flags.goes_back || !flags.has_place();
   absl::StatusOr<RequestLimits> limits = absl::UnavailableError("");
   if (asks_target) limits = DescribeRunningTarget(target, &facts);
@@ -206,8 +208,8 @@ absl::Status RunCheck(Clusters* clusters, const MigrationFlags& flags) {
     basis = flags.place.config_file.empty() ? "Keyway with its default limits. Add --config to check yours"
                                             : "Keyway with " + flags.place.config_file;
   }
-  KW_MIGRATE_TRY(limits.status());
-  KW_MIGRATE_TRY(CompareLimits(source, target, *limits, &facts));
+  KW_RETURN_IF_ERROR(limits.status());
+  KW_RETURN_IF_ERROR(CompareLimits(source, target, *limits, &facts));
   const std::vector<CheckFinding> findings = AssessMigration(facts);
   PrintCheck(facts, findings, basis, source->client().context().flags.is_json());
   if (findings.front().level != CheckFinding::Level::kProblem) return absl::OkStatus();
@@ -217,8 +219,8 @@ absl::Status RunCheck(Clusters* clusters, const MigrationFlags& flags) {
 std::vector<std::string> ListCutoverWarnings(Cluster* source, Cluster* target) {
   CheckFacts facts;
   const auto gather = [&]() -> absl::Status {
-    KW_MIGRATE_TRY(DescribeSource(source, &facts));
-    KW_MIGRATE_LET(limits, DescribeRunningTarget(target, &facts));
+    KW_RETURN_IF_ERROR(DescribeSource(source, &facts));
+    KW_ASSIGN_OR_RETURN(const auto limits, DescribeRunningTarget(target, &facts));
     return CompareLimits(source, target, limits, &facts);
   };
   if (const absl::Status status = gather(); !status.ok()) {

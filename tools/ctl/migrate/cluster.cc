@@ -123,7 +123,7 @@ absl::Status Cluster::SendChange(
     return refusal.ok();
   });
   client.WakeAt(wake_);
-  KW_MIGRATE_TRY(refusal);
+  KW_RETURN_IF_ERROR(refusal);
   const RpcStatus& status = client.status();
   if (code != kOk && ClassifyFailure(status) == FailureKind::kUnknownOutcome &&
       status.detail() == KW_DETAIL_NONE) {
@@ -134,7 +134,7 @@ absl::Status Cluster::SendChange(
 
 absl::StatusOr<Cluster::Roles> Cluster::NameMemberRoles(bool skips_connected_member) {
   etcdserverpb::MemberListResponse list;
-  KW_MIGRATE_TRY(Call(kMemberList, {}, &list));
+  KW_RETURN_IF_ERROR(Call(kMemberList, {}, &list));
   Roles roles;
   for (const etcdserverpb::Member& member : list.members()) {
     const bool is_skipped =
@@ -171,8 +171,8 @@ std::vector<std::string> Cluster::DiscoverMembers(Cluster* other) {
 }
 
 absl::Status Cluster::RecordMembersOf(Cluster* other) {
-  KW_MIGRATE_LET(wanted, other->NameMemberRoles(/*skips_connected_member=*/false));
-  KW_MIGRATE_LET(roles, ListRoles());
+  KW_ASSIGN_OR_RETURN(const auto wanted, other->NameMemberRoles(/*skips_connected_member=*/false));
+  KW_ASSIGN_OR_RETURN(const auto roles, ListRoles());
   return roles.contains(migration::kCopyRole) ? ReplaceMemberRoles(roles, wanted) : absl::OkStatus();
 }
 
@@ -180,14 +180,14 @@ absl::Status Cluster::ReplaceMemberRoles(const Roles& current, const Roles& want
   std::vector<std::string> changed;
   std::ranges::set_symmetric_difference(current, wanted, std::back_inserter(changed));
   for (const std::string& role : changed) {
-    if (role.starts_with(kMemberRolePrefix)) KW_MIGRATE_TRY(SetRole(role, wanted.contains(role)));
+    if (role.starts_with(kMemberRolePrefix)) KW_RETURN_IF_ERROR(SetRole(role, wanted.contains(role)));
   }
   return absl::OkStatus();
 }
 
 absl::Status Cluster::ForgetOtherCluster() {
-  KW_MIGRATE_LET(roles, ListRoles());
-  KW_MIGRATE_TRY(ReplaceMemberRoles(roles, {}));
+  KW_ASSIGN_OR_RETURN(const auto roles, ListRoles());
+  KW_RETURN_IF_ERROR(ReplaceMemberRoles(roles, {}));
   return RemoveNotes({NoteKind::kVerified, NoteKind::kPrimarySeen, NoteKind::kPeakRate, NoteKind::kDiverged,
                       NoteKind::kTakeover, NoteKind::kWayBackExpected, NoteKind::kSecondTrialExpected,
                       NoteKind::kFencedUsers});
@@ -213,12 +213,12 @@ absl::Status Cluster::ExplainSilence(const Rpc& call) {
 
 absl::StatusOr<ServerInfo> Cluster::Describe() {
   etcdserverpb::StatusResponse status;
-  KW_MIGRATE_TRY(Call(kStatus, {}, &status));
+  KW_RETURN_IF_ERROR(Call(kStatus, {}, &status));
   keywaypb::ClusterVersionRequest request;
   keywaypb::ClusterVersionResponse versions;
   request.set_serializable(true);
   const absl::Status own_call = Call(kAskClusterVersion, request, &versions);
-  KW_MIGRATE_TRY(IgnoreCode(own_call, absl::StatusCode::kUnimplemented));
+  KW_RETURN_IF_ERROR(IgnoreCode(own_call, absl::StatusCode::kUnimplemented));
   const bool knows_quota = own_call.ok() || status.dbsizequota() != 0;
   return ServerInfo{
       .cluster_id = status.header().cluster_id(),
@@ -232,7 +232,7 @@ absl::StatusOr<int64_t> Cluster::ReadRevision() {
   etcdserverpb::RangeRequest request;
   etcdserverpb::RangeResponse response;
   request.set_key(std::string(1, '\0'));
-  KW_MIGRATE_TRY(Call(kRange, request, &response));
+  KW_RETURN_IF_ERROR(Call(kRange, request, &response));
   return response.header().revision();
 }
 
@@ -243,7 +243,7 @@ absl::StatusOr<int64_t> Cluster::FindOldestRevision(int64_t first, int64_t last)
   for (int64_t tried_revision = first; first < last; tried_revision = first + (last - first) / 2) {
     request.set_revision(tried_revision);
     const absl::Status status = Call(kRange, request, &ignored);
-    KW_MIGRATE_TRY(IgnoreCode(status, absl::StatusCode::kOutOfRange));
+    KW_RETURN_IF_ERROR(IgnoreCode(status, absl::StatusCode::kOutOfRange));
     if (status.ok()) {
       last = tried_revision;
     } else {
@@ -262,7 +262,7 @@ absl::Status Cluster::Compact(int64_t revision) {
 
 absl::StatusOr<Cluster::Roles> Cluster::ListRoles() {
   etcdserverpb::AuthRoleListResponse response;
-  KW_MIGRATE_TRY(Call(kRoleList, {}, &response));
+  KW_RETURN_IF_ERROR(Call(kRoleList, {}, &response));
   for (const std::string& role : response.roles()) {
     if (!role.starts_with(kFormatRolePrefix)) continue;
     return absl::FailedPreconditionError(absl::StrCat(
@@ -273,22 +273,22 @@ absl::StatusOr<Cluster::Roles> Cluster::ListRoles() {
 }
 
 absl::StatusOr<bool> Cluster::IsCopy() {
-  KW_MIGRATE_LET(roles, ListRoles());
+  KW_ASSIGN_OR_RETURN(const auto roles, ListRoles());
   return roles.contains(migration::kCopyRole);
 }
 
 absl::StatusOr<bool> Cluster::IsFenced() {
   constexpr Method<etcdserverpb::AlarmRequest, etcdserverpb::AlarmResponse> kListAlarms{kAlarm.path, true};
   etcdserverpb::AlarmResponse response;
-  KW_MIGRATE_TRY(Call(kListAlarms, {}, &response));
+  KW_RETURN_IF_ERROR(Call(kListAlarms, {}, &response));
   return std::ranges::any_of(response.alarms(), [](const etcdserverpb::AlarmMember& alarm) {
     return alarm.alarm() == etcdserverpb::CORRUPT && alarm.memberid() == migration::kFenceMemberId;
   });
 }
 
 absl::StatusOr<Marks> Cluster::ReadMarks() {
-  KW_MIGRATE_LET(roles, ListRoles());
-  KW_MIGRATE_LET(is_fenced, IsFenced());
+  KW_ASSIGN_OR_RETURN(const auto roles, ListRoles());
+  KW_ASSIGN_OR_RETURN(const auto is_fenced, IsFenced());
   return Marks{.is_copy = roles.contains(migration::kCopyRole),
                .is_fenced = is_fenced,
                .has_taken_over = roles.contains(kTakeoverRole),
@@ -315,15 +315,15 @@ absl::Status Cluster::SetFence(bool is_fenced) {
                                : etcdserverpb::AlarmRequest::DEACTIVATE);
   request.set_alarm(etcdserverpb::CORRUPT);
   request.set_memberid(migration::kFenceMemberId);
-  KW_MIGRATE_TRY(Call(kAlarm, request, &ignored));
-  KW_MIGRATE_LET(result, IsFenced());
+  KW_RETURN_IF_ERROR(Call(kAlarm, request, &ignored));
+  KW_ASSIGN_OR_RETURN(const auto result, IsFenced());
   if (result == is_fenced) return absl::OkStatus();
   return absl::FailedPreconditionError(name_ + " did not store the change of its CORRUPT alarm");
 }
 
 absl::StatusOr<LeaseIds> Cluster::ListLeases() {
   etcdserverpb::LeaseLeasesResponse response;
-  KW_MIGRATE_TRY(Call(kLeaseLeases, {}, &response));
+  KW_RETURN_IF_ERROR(Call(kLeaseLeases, {}, &response));
   LeaseIds ids;
   for (const auto& lease : response.leases()) {
     if (!migration::IsOwnLease(lease.id())) ids.insert(lease.id());
@@ -336,7 +336,7 @@ absl::StatusOr<etcdserverpb::LeaseTimeToLiveResponse> Cluster::ReadLease(int64_t
   etcdserverpb::LeaseTimeToLiveResponse response;
   request.set_id(id);
   request.set_keys(with_keys);
-  KW_MIGRATE_TRY(Call(kLeaseTimeToLive, request, &response));
+  KW_RETURN_IF_ERROR(Call(kLeaseTimeToLive, request, &response));
   return response;
 }
 
@@ -352,7 +352,7 @@ absl::StatusOr<bool> Cluster::RenewLease(int64_t id) {
   etcdserverpb::LeaseKeepAliveRequest request;
   etcdserverpb::LeaseKeepAliveResponse response;
   request.set_id(id);
-  KW_MIGRATE_TRY(Call(kLeaseKeepAlive, request, &response));
+  KW_RETURN_IF_ERROR(Call(kLeaseKeepAlive, request, &response));
   return response.ttl() > 0;
 }
 
@@ -365,7 +365,7 @@ absl::Status Cluster::RevokeLease(int64_t id) {
 
 absl::StatusOr<LeaseIds> Cluster::ListNotes(NoteKind kind) {
   etcdserverpb::LeaseLeasesResponse response;
-  KW_MIGRATE_TRY(Call(kLeaseLeases, {}, &response));
+  KW_RETURN_IF_ERROR(Call(kLeaseLeases, {}, &response));
   LeaseIds ids;
   for (const auto& lease : response.leases()) {
     if (IsNoteOfKind(lease.id(), kind)) ids.insert(lease.id());
@@ -376,11 +376,11 @@ absl::StatusOr<LeaseIds> Cluster::ListNotes(NoteKind kind) {
 absl::StatusOr<std::optional<Note>> Cluster::ReadNote(NoteKind kind) {
   // A writer may replace the note between the two calls.
   for (int attempt = 0; attempt < 3; ++attempt) {
-    KW_MIGRATE_LET(ids, ListNotes(kind));
+    KW_ASSIGN_OR_RETURN(const auto ids, ListNotes(kind));
     std::optional<Note> newest;
     bool was_replaced = false;
     for (const int64_t id : ids) {
-      KW_MIGRATE_LET(lease, ReadLease(id));
+      KW_ASSIGN_OR_RETURN(const auto lease, ReadLease(id));
       was_replaced = was_replaced || lease.grantedttl() == 0;
       Note note = {id & kNoteValueMask, lease.grantedttl() - kNoteTtlBaseS};
       if (kind == NoteKind::kReleased) {  // A backup carries the note into other clusters.
@@ -396,20 +396,20 @@ absl::StatusOr<std::optional<Note>> Cluster::ReadNote(NoteKind kind) {
 }
 
 absl::Status Cluster::WriteNote(NoteKind kind, const Note& note) {
-  KW_MIGRATE_LET(earlier, ListNotes(kind));
+  KW_ASSIGN_OR_RETURN(const auto earlier, ListNotes(kind));
   const int64_t id = MakeNoteId(kind, note.value, earlier.contains(MakeNoteId(kind, note.value)));
-  if (earlier.contains(id)) KW_MIGRATE_TRY(RevokeLease(id));
-  KW_MIGRATE_TRY(GrantLease(id, kNoteTtlBaseS + note.extra));
+  if (earlier.contains(id)) KW_RETURN_IF_ERROR(RevokeLease(id));
+  KW_RETURN_IF_ERROR(GrantLease(id, kNoteTtlBaseS + note.extra));
   for (const int64_t other : earlier) {
-    if (other != id) KW_MIGRATE_TRY(RevokeLease(other));
+    if (other != id) KW_RETURN_IF_ERROR(RevokeLease(other));
   }
   return absl::OkStatus();
 }
 
 absl::Status Cluster::RemoveNotes(std::initializer_list<NoteKind> kinds) {
   for (const NoteKind kind : kinds) {
-    KW_MIGRATE_LET(ids, ListNotes(kind));
-    for (const int64_t id : ids) KW_MIGRATE_TRY(RevokeLease(id));
+    KW_ASSIGN_OR_RETURN(const auto ids, ListNotes(kind));
+    for (const int64_t id : ids) KW_RETURN_IF_ERROR(RevokeLease(id));
   }
   return absl::OkStatus();
 }

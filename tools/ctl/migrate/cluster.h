@@ -24,17 +24,7 @@
 #include "client/client.h"
 #include "client/guarded_call.h"
 #include "migrate/state.h"
-
-#define KW_MIGRATE_TRY(expression)                                    \
-  do {                                                                \
-    if (absl::Status tried = (expression); !tried.ok()) return tried; \
-  } while (false)
-
-// Declares the constant `name` with the value of a StatusOr, or returns its error.
-#define KW_MIGRATE_LET(name, expression)          \
-  const auto name##_or = (expression);            \
-  if (!name##_or.ok()) return name##_or.status(); \
-  const auto& name = *name##_or  // NOLINT(bugprone-macro-parentheses)
+#include "status/propagate.h"
 
 namespace keyway::ctl::migrate {
 
@@ -90,7 +80,7 @@ class Cluster {
   void GuardChanges(ChangeGuard guard) { guard_ = std::move(guard); }
   // Connects, which can take long, and then asks the guard. Call it before changes through client().
   absl::Status PrepareChange() {
-    KW_MIGRATE_TRY(Connect());
+    KW_RETURN_IF_ERROR(Connect());
     return guard_.confirm ? guard_.confirm() : absl::OkStatus();
   }
   template <typename Request, typename Response>
@@ -100,7 +90,7 @@ class Cluster {
         return CallGuarded(&*client_, method, request, response, timeout, may_send);
       });
     }
-    if (!method.is_read && guard_.confirm) KW_MIGRATE_TRY(PrepareChange());
+    if (!method.is_read && guard_.confirm) KW_RETURN_IF_ERROR(PrepareChange());
     return Explain(UpdateClient().Call(method, request, response));
   }
   // Converts the exit code of a call through client().

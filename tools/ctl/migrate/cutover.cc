@@ -54,7 +54,7 @@ class Cutover final : public CutoverActions {
                             DescribeStep(step, source_->name(), target_->name())));
     }
     if (step == Step::kMarkSource || step == Step::kOpenTarget) {
-      KW_MIGRATE_TRY(Sleep({}));
+      KW_RETURN_IF_ERROR(Sleep({}));
       InterruptAt(-1);
       pause_end_ = Clock::time_point::max();
     }
@@ -69,17 +69,17 @@ class Cutover final : public CutoverActions {
           *source_, *target_,
           SessionOptions{.verified_revision = verified_, .needs_copy_mark = !facts_.keeps_source});
     }
-    KW_MIGRATE_LET(goal, source_->ReadRevision());
+    KW_ASSIGN_OR_RETURN(const auto goal, source_->ReadRevision());
     Clock::time_point advanced = Clock::now();
     for (int64_t reached = 0;;) {
-      KW_MIGRATE_TRY(lock_->CheckHeld());
+      KW_RETURN_IF_ERROR(lock_->CheckHeld());
       const SessionProgress progress = session_->progress();
       if (progress.has_stopped || absl::IsFailedPrecondition(progress.error) ||
           absl::IsAborted(progress.error)) {
         return progress.error;
       }
       if (absl::IsUnavailable(progress.error)) WarnOfRetry(progress.error);
-      KW_MIGRATE_LET(revision, target_->ReadRevision());
+      KW_ASSIGN_OR_RETURN(const auto revision, target_->ReadRevision());
       if (revision >= goal && progress.has_started) return absl::OkStatus();
       if (std::exchange(reached, revision) != revision) advanced = Clock::now();
       if (Clock::now() >= pause_end_ || (!facts_.keeps_source && Clock::now() >= advanced + kPatience)) {
@@ -87,7 +87,7 @@ class Cutover final : public CutoverActions {
             target_->name(), " has reached revision ", revision, " of ", goal,
             ", and did not catch up in time", progress.error.ok() ? "" : ": ", progress.error.message()));
       }
-      KW_MIGRATE_TRY(Sleep(std::chrono::milliseconds(10)));
+      KW_RETURN_IF_ERROR(Sleep(std::chrono::milliseconds(10)));
     }
   }
 
@@ -103,7 +103,7 @@ class Cutover final : public CutoverActions {
         return CompareAll();
       case Step::kUnfenceTarget:
         // Only a cluster that has to match another one must not lose expired keys.
-        if (verified_ != 0) KW_MIGRATE_TRY(CheckNoLeaseExpired(target_));
+        if (verified_ != 0) KW_RETURN_IF_ERROR(CheckNoLeaseExpired(target_));
         return MarkTarget(&Marks::is_fenced, false);
       case Step::kCatchUp:
         return Prepare();
@@ -126,7 +126,7 @@ class Cutover final : public CutoverActions {
         break;
     }
     // The killed cutover's request to open the other cluster may have been under way when the plan was made.
-    KW_MIGRATE_LET(is_copy, source_->IsCopy());
+    KW_ASSIGN_OR_RETURN(const auto is_copy, source_->IsCopy());
     if (!is_copy) return absl::FailedPreconditionError(source_->name() + " has been opened in the meantime");
     return MarkTarget(&Marks::is_copy, false);
   }
@@ -139,29 +139,29 @@ class Cutover final : public CutoverActions {
   }
 
   absl::Status CompareAll() {
-    KW_MIGRATE_TRY(Verify());
+    KW_RETURN_IF_ERROR(Verify());
     compared_ = {verified_, ReadUnixTime()};
     const Marks& marks = *facts_.marks[facts_.target];
     if (marks.is_copy) return absl::OkStatus();
     if (!facts_.keeps_source) return AdoptCopy(clusters_, lock_, facts_.target, verified_);
-    KW_MIGRATE_LET(is_untouched, HasUntouchedUsers(target_));
+    KW_ASSIGN_OR_RETURN(const auto is_untouched, HasUntouchedUsers(target_));
     skips_users_ = marks.was_released && !is_untouched;
     return absl::OkStatus();
   }
 
   // Does everything slow before the fence, and then repeats the rest until little is left for the pause.
   absl::Status Prepare() {
-    KW_MIGRATE_TRY(CatchUp());
-    KW_MIGRATE_TRY(CopyUsers());
-    KW_MIGRATE_TRY(leases_.CompareTtls());
-    KW_MIGRATE_TRY(RenewAllLeases(target_));
+    KW_RETURN_IF_ERROR(CatchUp());
+    KW_RETURN_IF_ERROR(CopyUsers());
+    KW_RETURN_IF_ERROR(leases_.CompareTtls());
+    KW_RETURN_IF_ERROR(RenewAllLeases(target_));
     if (facts_.target == Side::kNew && !facts_.keeps_source)
-      KW_MIGRATE_TRY(target_->GrantLease(migration::kWayBackExpectedLease, kNoteTtlBaseS));
+      KW_RETURN_IF_ERROR(target_->GrantLease(migration::kWayBackExpectedLease, kNoteTtlBaseS));
     Clock::duration took = Clock::duration::max();
     for (int round = 0; round < kRoundsMax && took >= kShortRound; ++round) {
       const Clock::time_point start = Clock::now();
-      KW_MIGRATE_TRY(CatchUp());
-      KW_MIGRATE_TRY(Verify());
+      KW_RETURN_IF_ERROR(CatchUp());
+      KW_RETURN_IF_ERROR(Verify());
       const Clock::duration previous = std::exchange(took, Clock::now() - start);
       if (took >= previous) break;
     }
@@ -173,22 +173,22 @@ class Cutover final : public CutoverActions {
 
   // A fenced cluster cannot store notes, and a takeover needs them if the target fails soon.
   absl::Status StoreNotesOnSource() {
-    KW_MIGRATE_TRY(source_->RemoveNotes({NoteKind::kDiverged, NoteKind::kTakeover}));
-    KW_MIGRATE_LET(rate, target_->ReadNote(NoteKind::kPeakRate));
-    if (rate) KW_MIGRATE_TRY(source_->WriteNote(NoteKind::kPeakRate, *rate));
-    KW_MIGRATE_TRY(source_->WriteNote(NoteKind::kVerified, compared_));
-    KW_MIGRATE_TRY(source_->WriteNote(NoteKind::kPrimarySeen, {verified_, ReadUnixTime()}));
+    KW_RETURN_IF_ERROR(source_->RemoveNotes({NoteKind::kDiverged, NoteKind::kTakeover}));
+    KW_ASSIGN_OR_RETURN(const auto rate, target_->ReadNote(NoteKind::kPeakRate));
+    if (rate) KW_RETURN_IF_ERROR(source_->WriteNote(NoteKind::kPeakRate, *rate));
+    KW_RETURN_IF_ERROR(source_->WriteNote(NoteKind::kVerified, compared_));
+    KW_RETURN_IF_ERROR(source_->WriteNote(NoteKind::kPrimarySeen, {verified_, ReadUnixTime()}));
     return absl::OkStatus();
   }
 
   absl::Status FenceSource() {
-    KW_MIGRATE_LET(is_fenced, source_->IsFenced());
+    KW_ASSIGN_OR_RETURN(const auto is_fenced, source_->IsFenced());
     if (!is_fenced) {
       // A full source refuses the notes, which must not keep anybody from leaving it.
       if (const absl::Status status = StoreNotesOnSource(); !absl::IsFailedPrecondition(status))
-        KW_MIGRATE_TRY(status);
+        KW_RETURN_IF_ERROR(status);
       // A lease that runs out behind the fence cannot be renewed, and would lose its keys when the fence is lifted.
-      KW_MIGRATE_TRY(RenewAllLeases(source_));
+      KW_RETURN_IF_ERROR(RenewAllLeases(source_));
     }
     source_renewer_.set_active(true);
     if (fenced_ == Clock::time_point()) fenced_ = Clock::now();
@@ -197,17 +197,18 @@ class Cutover final : public CutoverActions {
   }
 
   absl::Status VerifyRest() {
-    KW_MIGRATE_TRY(CatchUp());
-    KW_MIGRATE_TRY(Verify());
-    KW_MIGRATE_TRY(leases_.Synchronize(/*revokes=*/!facts_.keeps_source));
-    KW_MIGRATE_TRY(leases_.CompareTtls());
-    KW_MIGRATE_TRY(CopyUsers());
-    KW_MIGRATE_LET(revision, source_->ReadRevision());
+    KW_RETURN_IF_ERROR(CatchUp());
+    KW_RETURN_IF_ERROR(Verify());
+    KW_RETURN_IF_ERROR(leases_.Synchronize(/*revokes=*/!facts_.keeps_source));
+    KW_RETURN_IF_ERROR(leases_.CompareTtls());
+    KW_RETURN_IF_ERROR(CopyUsers());
+    KW_ASSIGN_OR_RETURN(const auto revision, source_->ReadRevision());
     if (revision != verified_) {
       return absl::UnavailableError(source_->name() + " is still receiving writes");
     }
     session_.reset();
-    if (!facts_.keeps_source) KW_MIGRATE_TRY(target_->WriteNote(NoteKind::kFencedUsers, users_.checksums()));
+    if (!facts_.keeps_source)
+      KW_RETURN_IF_ERROR(target_->WriteNote(NoteKind::kFencedUsers, users_.checksums()));
     // An earlier --finish has recorded the users, and only OpenTarget() may replace that.
     return facts_.marks[facts_.target]->was_released ? absl::OkStatus()
                                                      : RecordRelease(/*records_users=*/false);
@@ -215,36 +216,36 @@ class Cutover final : public CutoverActions {
 
   // This is the last step that can be undone, so it proves that the source has stayed closed.
   absl::Status MakeSourceTheCopy() {
-    KW_MIGRATE_TRY(MarkSource(&Marks::is_copy, true));
-    KW_MIGRATE_TRY(source_->RecordMembersOf(target_));
-    KW_MIGRATE_LET(is_fenced, source_->IsFenced());
-    KW_MIGRATE_LET(revision, source_->ReadRevision());
+    KW_RETURN_IF_ERROR(MarkSource(&Marks::is_copy, true));
+    KW_RETURN_IF_ERROR(source_->RecordMembersOf(target_));
+    KW_ASSIGN_OR_RETURN(const auto is_fenced, source_->IsFenced());
+    KW_ASSIGN_OR_RETURN(const auto revision, source_->ReadRevision());
     if (is_fenced && revision == verified_) return absl::OkStatus();
     // Without a fence, two copies would not show the rollback which of them is the primary.
-    KW_MIGRATE_TRY(MarkSource(&Marks::is_fenced, true));
+    KW_RETURN_IF_ERROR(MarkSource(&Marks::is_fenced, true));
     return absl::FailedPreconditionError(
         absl::StrCat("the fence of ", source_->name(),
                      " was lifted during the cutover. Stop any job that runs `alarm disarm`, and try again"));
   }
 
   absl::Status OpenTarget() {
-    KW_MIGRATE_TRY(MarkTarget(&Marks::is_copy, false));
+    KW_RETURN_IF_ERROR(MarkTarget(&Marks::is_copy, false));
     opened_ = Clock::now();
-    if (facts_.keeps_source) KW_MIGRATE_TRY(target_->ForgetOtherCluster());
+    if (facts_.keeps_source) KW_RETURN_IF_ERROR(target_->ForgetOtherCluster());
     return facts_.keeps_source && !skips_users_ ? RecordRelease(/*records_users=*/true) : absl::OkStatus();
   }
 
   // The note keeps a later run from taking the opened cluster for a new copy.
   absl::Status RecordRelease(bool records_users) {
-    KW_MIGRATE_LET(stamp, ReadAuthStamp(target_));
+    KW_ASSIGN_OR_RETURN(const auto stamp, ReadAuthStamp(target_));
     etcdserverpb::StatusResponse status;
-    KW_MIGRATE_TRY(target_->Call(kStatus, {}, &status));
+    KW_RETURN_IF_ERROR(target_->Call(kStatus, {}, &status));
     const auto cluster_id = static_cast<int64_t>(status.header().cluster_id() & kNoteValueMask);
     return target_->WriteNote(NoteKind::kReleased, {cluster_id, records_users ? stamp : 0});
   }
 
   absl::Status Verify() {
-    KW_MIGRATE_LET(revision, VerifyCopy(source_, target_, verified_));
+    KW_ASSIGN_OR_RETURN(const auto revision, VerifyCopy(source_, target_, verified_));
     verified_ = revision;
     return absl::OkStatus();
   }
@@ -263,16 +264,16 @@ class Cutover final : public CutoverActions {
   absl::Status Persist(const std::function<absl::Status()>& attempt) {
     std::optional<Clock::time_point> patience_end;
     while (true) {
-      KW_MIGRATE_TRY(lock_->CheckHeld());
+      KW_RETURN_IF_ERROR(lock_->CheckHeld());
       const absl::Status status = attempt();
       // After a stall, any other error may come from the changes of the lock's next holder.
-      if (!status.ok()) KW_MIGRATE_TRY(lock_->CheckHeld());
+      if (!status.ok()) KW_RETURN_IF_ERROR(lock_->CheckHeld());
       if (!absl::IsUnavailable(status)) return status;
       if (!patience_end) patience_end = Clock::now() + kPatience;
       if (Clock::now() >= pause_end_ || (!facts_.keeps_source && Clock::now() >= *patience_end))
         return status;
       WarnOfRetry(status);
-      KW_MIGRATE_TRY(Sleep(kRetryPause));
+      KW_RETURN_IF_ERROR(Sleep(kRetryPause));
     }
   }
 
@@ -307,9 +308,9 @@ absl::StatusOr<CutoverFacts> GatherCutoverFacts(Clusters* clusters, Side target,
   CutoverFacts facts = {.target = target, .marks = seen.marks};
   if (!seen.marks.old_side || !seen.marks.new_side) return facts;
   Cluster& source = (*clusters)[OtherSide(target)];
-  KW_MIGRATE_LET(server, source.Describe());
-  KW_MIGRATE_LET(source_revision, source.ReadRevision());
-  KW_MIGRATE_LET(target_revision, (*clusters)[target].ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto server, source.Describe());
+  KW_ASSIGN_OR_RETURN(const auto source_revision, source.ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto target_revision, (*clusters)[target].ReadRevision());
   facts.source_guards_itself = server.is_keyway;
   facts.is_level = source_revision == target_revision;
   return facts;
@@ -338,11 +339,11 @@ void PrintPlan(Clusters* clusters, const CutoverFacts& facts, const std::vector<
 // Reads the state again, and runs the opposite cutover if `source` is still the primary.
 absl::Status TryRollBack(Clusters* clusters, CutoverLock* lock, Side source, bool refences) {
   const Observation seen = Observe(clusters);
-  KW_MIGRATE_TRY(seen.errors[source]);
+  KW_RETURN_IF_ERROR(seen.errors[source]);
   const CutoverFacts opposite = {.target = source, .marks = seen.marks};
   const std::vector<Step> steps = PlanRollback(opposite, refences);
   if (steps.empty()) return absl::OkStatus();
-  KW_MIGRATE_TRY(lock->Reacquire(seen));
+  KW_RETURN_IF_ERROR(lock->Reacquire(seen));
   const MigrationFlags flags;
   Cutover cutover(clusters, lock, opposite, flags, 1);
   return RunCutoverSteps(opposite, steps, &cutover).error;
@@ -390,11 +391,11 @@ absl::Status ExplainFailure(Clusters* clusters, const CutoverFacts& facts, const
 absl::Status ExplainUnreachable(Clusters* clusters, Side target, const Observation& seen,
                                 const MigrationFlags& flags) {
   const absl::Status& source_error = seen.errors[OtherSide(target)];
-  KW_MIGRATE_TRY(seen.errors[target]);
+  KW_RETURN_IF_ERROR(seen.errors[target]);
   // A cluster that refuses the credentials is running.
   if (!absl::IsUnavailable(source_error)) return source_error;
   if (seen.marks[target]->is_copy) return RunTakeover(clusters, target, seen, flags);
-  KW_MIGRATE_LET(release, (*clusters)[target].ReadNote(NoteKind::kReleased));
+  KW_ASSIGN_OR_RETURN(const auto release, (*clusters)[target].ReadNote(NoteKind::kReleased));
   if (!release) {
     return absl::FailedPreconditionError(
         absl::StrCat("cannot switch. Cannot reach ", source_error.message(), ". No cutover has opened ",
@@ -420,11 +421,11 @@ absl::Status RunCutover(Clusters* clusters, const MigrationFlags& flags) {
   const Observation seen = Observe(clusters);
   if (seen.situation == Situation{Phase::kTakingOver, target})
     return RunTakeover(clusters, target, seen, flags);
-  KW_MIGRATE_LET(facts, GatherCutoverFacts(clusters, target, seen));
+  KW_ASSIGN_OR_RETURN(const auto facts, GatherCutoverFacts(clusters, target, seen));
   const absl::StatusOr<std::vector<Step>> steps = PlanCutover(facts);
   if (absl::IsUnavailable(steps.status())) return ExplainUnreachable(clusters, target, seen, flags);
-  KW_MIGRATE_TRY(steps.status());
-  KW_MIGRATE_TRY(RefuseSecondWriter(clusters, seen));
+  KW_RETURN_IF_ERROR(steps.status());
+  KW_RETURN_IF_ERROR(RefuseSecondWriter(clusters, seen));
   if (steps->empty()) {
     Announce(absl::StrCat("Nothing to do: ", NameSide(target), " already serves at ",
                           Joined((*clusters)[target].client().context().flags.endpoints), ". ",
@@ -434,11 +435,11 @@ absl::Status RunCutover(Clusters* clusters, const MigrationFlags& flags) {
   PrintPlan(clusters, facts, *steps);
   WarnOfChangedUsers(clusters, seen);
   if (flags.is_dry_run) return absl::OkStatus();
-  KW_MIGRATE_TRY(Confirm(flags, "Switch now?"));
+  KW_RETURN_IF_ERROR(Confirm(flags, "Switch now?"));
   std::signal(SIGHUP, SIG_IGN);  // A lost terminal must not leave the source fenced.
   const Interrupts interrupts;
   CutoverLock lock(clusters);
-  KW_MIGRATE_TRY(lock.Acquire(seen));
+  KW_RETURN_IF_ERROR(lock.Acquire(seen));
   Cutover cutover(clusters, &lock, facts, flags, steps->size());
   cutover.InterruptAt(interrupts.descriptor());
   const CutoverResult result = RunCutoverSteps(facts, *steps, &cutover);
@@ -465,21 +466,21 @@ absl::Status RunCutover(Clusters* clusters, const MigrationFlags& flags) {
 
 absl::Status RunFinish(Clusters* clusters, const MigrationFlags& flags) {
   const Observation seen = Observe(clusters);
-  for (const Side side : kSides) KW_MIGRATE_TRY(seen.errors[side]);
+  for (const Side side : kSides) KW_RETURN_IF_ERROR(seen.errors[side]);
   if (seen.situation.phase == Phase::kSwitching)
     return absl::FailedPreconditionError(ExplainSituation(seen.situation));
   const CutoverFacts facts = {.marks = seen.marks, .keeps_source = true};
-  KW_MIGRATE_LET(steps, PlanCutover(facts));
+  KW_ASSIGN_OR_RETURN(const auto steps, PlanCutover(facts));
   if (steps.empty()) {
-    KW_MIGRATE_TRY(RefuseSecondWriter(clusters, seen));
+    KW_RETURN_IF_ERROR(RefuseSecondWriter(clusters, seen));
     Announce("Migration complete: the new cluster already serves. " + ExplainSituation(seen.situation));
     return absl::OkStatus();
   }
   CutoverLock lock(clusters, facts.target);
-  KW_MIGRATE_TRY(lock.Acquire(seen));
+  KW_RETURN_IF_ERROR(lock.Acquire(seen));
   Cutover cutover(clusters, &lock, facts, flags, steps.size());
-  KW_MIGRATE_TRY(RunCutoverSteps(facts, steps, &cutover).error);
-  KW_MIGRATE_TRY(lock.CheckHeld());
+  KW_RETURN_IF_ERROR(RunCutoverSteps(facts, steps, &cutover).error);
+  KW_RETURN_IF_ERROR(lock.CheckHeld());
   if (cutover.has_copied_users()) PrintLine("Copied the changes to users and roles.");
   std::vector<std::string> lines = CompareSettings(clusters);
   if (cutover.has_skipped_users()) {
@@ -507,7 +508,7 @@ namespace {
 absl::Status WaitForTrialToLeave(Cluster* primary) {
   const Clock::time_point deadline = Clock::now() + std::chrono::seconds(3);
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(50))) {
-    KW_MIGRATE_LET(is_taken, IsLockTaken(primary, NoteKind::kWriterLock));
+    KW_ASSIGN_OR_RETURN(const auto is_taken, IsLockTaken(primary, NoteKind::kWriterLock));
     if (!is_taken || Clock::now() >= deadline) return absl::OkStatus();
   }
 }
@@ -516,27 +517,28 @@ absl::Status WaitForTrialToLeave(Cluster* primary) {
 
 absl::Status RunUnfence(Clusters* clusters) {
   const Observation seen = Observe(clusters);
-  for (const Side side : kSides) KW_MIGRATE_TRY(seen.errors[side]);
+  for (const Side side : kSides) KW_RETURN_IF_ERROR(seen.errors[side]);
   const Situation& situation = seen.situation;
   if (situation.phase != Phase::kCopyFenced && situation.phase != Phase::kFollowing) {
     return absl::FailedPreconditionError("there is no fence to lift. " + ExplainSituation(situation));
   }
-  KW_MIGRATE_TRY(RefuseSecondWriter(clusters, seen));
+  KW_RETURN_IF_ERROR(RefuseSecondWriter(clusters, seen));
   WarnOfSingleTrial(clusters);
-  KW_MIGRATE_TRY(WaitForTrialToLeave(&(*clusters)[situation.primary]));
+  KW_RETURN_IF_ERROR(WaitForTrialToLeave(&(*clusters)[situation.primary]));
   Cluster& copy = (*clusters)[situation.copy()];
   CutoverLock lock(clusters);
-  KW_MIGRATE_TRY(lock.Acquire(seen));
+  KW_RETURN_IF_ERROR(lock.Acquire(seen));
   const MigrationFlags flags;
   Cutover helper(clusters, &lock, {.target = situation.copy(), .marks = seen.marks}, flags, 1);
-  KW_MIGRATE_TRY(helper.Perform(Step::kCompareAll));
-  if (situation.phase == Phase::kCopyFenced) KW_MIGRATE_TRY(CheckNoLeaseExpired(&copy));
+  KW_RETURN_IF_ERROR(helper.Perform(Step::kCompareAll));
+  if (situation.phase == Phase::kCopyFenced) KW_RETURN_IF_ERROR(CheckNoLeaseExpired(&copy));
   WarnOfChangedUsers(clusters, seen);
-  KW_MIGRATE_TRY(lock.SetMark(situation.copy(), &Marks::is_fenced, false));
-  KW_MIGRATE_TRY((*clusters)[situation.primary].RemoveNotes({NoteKind::kFencedUsers}));
-  KW_MIGRATE_TRY(helper.CatchUp());
-  KW_MIGRATE_LET(revision, VerifyCopy(&(*clusters)[situation.primary], &copy, helper.verified_revision()));
-  KW_MIGRATE_TRY(lock.CheckHeld());
+  KW_RETURN_IF_ERROR(lock.SetMark(situation.copy(), &Marks::is_fenced, false));
+  KW_RETURN_IF_ERROR((*clusters)[situation.primary].RemoveNotes({NoteKind::kFencedUsers}));
+  KW_RETURN_IF_ERROR(helper.CatchUp());
+  KW_ASSIGN_OR_RETURN(const auto revision,
+                      VerifyCopy(&(*clusters)[situation.primary], &copy, helper.verified_revision()));
+  KW_RETURN_IF_ERROR(lock.CheckHeld());
   Announce(absl::StrCat(
       situation.phase == Phase::kFollowing ? "There was no fence to lift" : "The fence is lifted", ", and ",
       copy.name(), " has caught up at revision ", revision,

@@ -38,7 +38,7 @@ CutoverLock::~CutoverLock() {
 absl::Status CutoverLock::Acquire(const Observation& seen) {
   is_lost_ = true;
   marks_ = next_marks_ = seen.marks;
-  KW_MIGRATE_TRY(TakeLeases(kCutoverLockPatience));
+  KW_RETURN_IF_ERROR(TakeLeases(kCutoverLockPatience));
   if (Observe(clusters_).marks != seen.marks) return ExplainChangedMarks();
   is_lost_ = false;
   return absl::OkStatus();
@@ -47,8 +47,8 @@ absl::Status CutoverLock::Acquire(const Observation& seen) {
 absl::Status CutoverLock::Reacquire(const Observation& seen) {
   is_lost_ = true;
   marks_ = next_marks_ = seen.marks;
-  KW_MIGRATE_TRY(TakeLeases(kCutoverLockPatience));
-  KW_MIGRATE_TRY(CheckMarks());
+  KW_RETURN_IF_ERROR(TakeLeases(kCutoverLockPatience));
+  KW_RETURN_IF_ERROR(CheckMarks());
   is_lost_ = false;
   return absl::OkStatus();
 }
@@ -69,7 +69,7 @@ absl::Status CutoverLock::TakeLeases(std::chrono::seconds patience) {
                                           .ignores_paired = !is_open(side) && taken[OtherSide(side)]});
     if (absl::IsAlreadyExists(status))
       return absl::FailedPreconditionError("another cutover, `migrate unfence` or `migrate end` is running");
-    if (!absl::IsAborted(status) && !absl::IsFailedPrecondition(status)) KW_MIGRATE_TRY(status);
+    if (!absl::IsAborted(status) && !absl::IsFailedPrecondition(status)) KW_RETURN_IF_ERROR(status);
     taken[side] = status.ok() && (is_open(side) || !leases_[side]->is_paired());
   }
   relies_on_ = taken;
@@ -79,7 +79,7 @@ absl::Status CutoverLock::TakeLeases(std::chrono::seconds patience) {
 absl::Status CutoverLock::CheckMarks() {
   for (const Side side : kSides) {
     if (!marks_[side]) continue;
-    KW_MIGRATE_LET(read, readers_[side].ReadMarks());
+    KW_ASSIGN_OR_RETURN(const auto read, readers_[side].ReadMarks());
     Marks marks = read;
     marks.was_released = marks_[side]->was_released;
     if (marks != *marks_[side] && marks != *next_marks_[side]) return ExplainChangedMarks();
@@ -97,7 +97,7 @@ absl::Status CutoverLock::CheckHeld() const {
 }
 
 absl::Status CutoverLock::Confirm() {
-  KW_MIGRATE_TRY(CheckHeld());
+  KW_RETURN_IF_ERROR(CheckHeld());
   if (!relies_on_.old_side && !relies_on_.new_side) {
     absl::Status status = TakeLeases({});
     if (status.ok()) status = CheckMarks();
@@ -108,8 +108,8 @@ absl::Status CutoverLock::Confirm() {
   }
   for (const Side side : kSides) {
     const absl::Status status = relies_on_[side] ? leases_[side]->Confirm() : absl::OkStatus();
-    KW_MIGRATE_TRY(CheckHeld());
-    KW_MIGRATE_TRY(status);
+    KW_RETURN_IF_ERROR(CheckHeld());
+    KW_RETURN_IF_ERROR(status);
   }
   return absl::OkStatus();
 }
@@ -122,12 +122,12 @@ absl::Status CutoverLock::SetMark(Side side, bool Marks::* mark, bool value) {
   const absl::Status status =
       mark == &Marks::is_fenced ? cluster.SetFence(value) : cluster.SetRole(NameRoleOfMark(mark), value);
   if (status.ok()) marks_ = next_marks_;
-  if (!status.ok()) KW_MIGRATE_TRY(CheckHeld());  // A lost lock explains the failure best.
+  if (!status.ok()) KW_RETURN_IF_ERROR(CheckHeld());  // A lost lock explains the failure best.
   return status;
 }
 
 absl::Status CutoverLock::Close(Side side) {
-  KW_MIGRATE_TRY(SetMark(side, &Marks::is_copy, true));
+  KW_RETURN_IF_ERROR(SetMark(side, &Marks::is_copy, true));
   return SetMark(side, &Marks::is_fenced, true);
 }
 

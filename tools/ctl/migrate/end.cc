@@ -13,7 +13,7 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
   Cluster& primary = (*clusters)[situation.primary];
   Cluster& copy = (*clusters)[situation.copy()];
   // Without a working primary, the copy may be the only cluster left.
-  KW_MIGRATE_TRY(seen.errors[situation.primary]);
+  KW_RETURN_IF_ERROR(seen.errors[situation.primary]);
   const Phase phase = situation.phase;
   const bool reaches_copy = seen.marks[situation.copy()].has_value();
   if (phase == Phase::kUnknown || phase == Phase::kFinished) {
@@ -23,8 +23,8 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
           ". If that cluster is permanently gone, stop `keywayctl migrate trial`, and add --accept-loss"));
     }
     CutoverLock lock(clusters, situation.primary);
-    KW_MIGRATE_TRY(lock.Acquire(seen));
-    KW_MIGRATE_TRY(primary.ForgetOtherCluster());
+    KW_RETURN_IF_ERROR(lock.Acquire(seen));
+    KW_RETURN_IF_ERROR(primary.ForgetOtherCluster());
     Announce("The migration has ended. Keep clients away from " + copy.name() + ", which was not fenced.");
     return absl::OkStatus();
   }
@@ -53,18 +53,18 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
   PrintLine(absl::StrCat(
       "Plan: stop keeping ", copy.name(), " (", Joined(copy.client().context().flags.endpoints),
       ") current, and fence it if it is reachable. Its data stays. Afterwards there is no switch to it."));
-  KW_MIGRATE_TRY(Confirm(flags, "End the migration?"));
+  KW_RETURN_IF_ERROR(Confirm(flags, "End the migration?"));
   CutoverLock lock(clusters);
-  KW_MIGRATE_TRY(lock.Acquire(seen));
+  KW_RETURN_IF_ERROR(lock.Acquire(seen));
   if (reaches_copy) {
-    KW_MIGRATE_TRY(lock.SetMark(situation.copy(), &Marks::is_retired, true));
-    KW_MIGRATE_TRY(lock.Close(situation.copy()));
+    KW_RETURN_IF_ERROR(lock.SetMark(situation.copy(), &Marks::is_retired, true));
+    KW_RETURN_IF_ERROR(lock.Close(situation.copy()));
   } else {
     Warn(absl::StrCat("Warning: ", copy.name(),
                       " is unreachable, and was not fenced. Keep its clients away from it."));
   }
-  KW_MIGRATE_TRY(primary.ForgetOtherCluster());
-  KW_MIGRATE_TRY(lock.SetMark(situation.primary, &Marks::has_taken_over, false));
+  KW_RETURN_IF_ERROR(primary.ForgetOtherCluster());
+  KW_RETURN_IF_ERROR(lock.SetMark(situation.primary, &Marks::has_taken_over, false));
   Announce(ExplainSituation({Phase::kEnded, situation.primary}));
   // A client may have written between the check and the fence.
   return writers.ok() ? CheckSingleWriter(clusters, Observe(clusters)) : absl::OkStatus();

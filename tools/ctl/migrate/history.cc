@@ -24,7 +24,8 @@ Write DescribeWrite(const mvccpb::KeyValue& pair, int64_t revision, bool is_dele
 }  // namespace
 
 absl::Status RevisionStream::Open() {
-  KW_MIGRATE_TRY(cluster_->ReadRevision().status());  // Unlike a watch, this call replaces an expired token.
+  KW_RETURN_IF_ERROR(
+      cluster_->ReadRevision().status());  // Unlike a watch, this call replaces an expired token.
   call_ = cluster_->client().Start(kWatch);
   etcdserverpb::WatchRequest request;
   etcdserverpb::WatchCreateRequest* const create = request.mutable_create_request();
@@ -36,7 +37,7 @@ absl::Status RevisionStream::Open() {
 }
 
 absl::Status RevisionStream::Receive(Clock::time_point deadline, std::vector<Revision>* out) {
-  if (call_ == nullptr) KW_MIGRATE_TRY(Open());
+  if (call_ == nullptr) KW_RETURN_IF_ERROR(Open());
   size_t checked = out->size();
   etcdserverpb::WatchResponse response;
   for (size_t bytes = 0; bytes < kBatchBytesMax && out->size() < kBatchRevisionsMax;) {
@@ -61,7 +62,7 @@ absl::Status RevisionStream::Receive(Clock::time_point deadline, std::vector<Rev
 absl::StatusOr<Revision> RevisionStream::Next() {
   if (buffered_.empty()) {
     std::vector<Revision> received;
-    KW_MIGRATE_TRY(Receive(cluster_->client().Timeout(), &received));
+    KW_RETURN_IF_ERROR(Receive(cluster_->client().Timeout(), &received));
     if (received.empty()) return cluster_->ExplainSilence(*call_);
     std::ranges::move(received, std::back_inserter(buffered_));
   }
@@ -109,7 +110,7 @@ absl::StatusOr<std::vector<Write>> ReadWrites(Cluster* cluster, int64_t first, i
   RevisionStream stream(cluster, first);
   std::vector<Write> writes;
   for (int64_t number = first; number <= last && writes.size() < kReportedWritesMax; ++number) {
-    KW_MIGRATE_LET(revision, stream.Next());
+    KW_ASSIGN_OR_RETURN(const auto revision, stream.Next());
     for (const mvccpb::Event& event : revision.events) {
       if (event.kv().key() == kFillerKey) continue;
       writes.push_back(DescribeWrite(event.kv(), revision.number, event.type() == mvccpb::Event::DELETE));
@@ -121,20 +122,21 @@ absl::StatusOr<std::vector<Write>> ReadWrites(Cluster* cluster, int64_t first, i
 absl::StatusOr<WriteList> ReadRemainingWrites(Cluster* cluster, int64_t first, int64_t last) {
   WriteList list;
   if (first > last) return list;
-  KW_MIGRATE_LET(current, cluster->ReadRevision());
-  KW_MIGRATE_LET(oldest, cluster->FindOldestRevision(std::max<int64_t>(first - 1, 1), current));
+  KW_ASSIGN_OR_RETURN(const auto current, cluster->ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto oldest,
+                      cluster->FindOldestRevision(std::max<int64_t>(first - 1, 1), current));
   if (oldest >= first) {
     list.compacted_revision = oldest;
     KeyPages pages(&cluster->client(), "", oldest, /*keys_only=*/false, kScannedPageKeysMax);
     for (mvccpb::KeyValue pair; list.writes.size() < kReportedWritesMax;) {
-      KW_MIGRATE_TRY(cluster->Explain(pages.ReadNext(&pair).code));
+      KW_RETURN_IF_ERROR(cluster->Explain(pages.ReadNext(&pair).code));
       if (pair.key().empty()) break;
       if (pair.mod_revision() >= first && pair.mod_revision() <= last && pair.key() != kFillerKey)
         list.writes.push_back(DescribeWrite(pair, pair.mod_revision(), /*is_deletion=*/false));
     }
     std::ranges::stable_sort(list.writes, {}, &Write::revision);
   }
-  KW_MIGRATE_LET(later, ReadWrites(cluster, std::max(first, oldest + 1), last));
+  KW_ASSIGN_OR_RETURN(const auto later, ReadWrites(cluster, std::max(first, oldest + 1), last));
   list.writes.insert(list.writes.end(), later.begin(), later.end());
   return list;
 }

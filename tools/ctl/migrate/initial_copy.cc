@@ -29,7 +29,7 @@ absl::StatusOr<path> FindStore(const RestoreFlags& place) {
 }  // namespace
 
 absl::StatusOr<bool> NeedsInitialCopy(const RestoreFlags& place) {
-  KW_MIGRATE_LET(store, FindStore(place));
+  KW_ASSIGN_OR_RETURN(const auto store, FindStore(place));
   if (layout::ListPluginEntries(store, nullptr).empty()) return true;
   std::error_code ignored;
   if (!std::filesystem::exists(store.parent_path() / kSnapshotName, ignored)) return false;
@@ -41,14 +41,14 @@ absl::StatusOr<bool> NeedsInitialCopy(const RestoreFlags& place) {
 
 absl::Status CheckCopyStaysEncrypted(Cluster* source, const RestoreFlags& place) {
   if (place.allows_clear_text || EncryptsRestoredData(place, /*has_key_file=*/false)) return absl::OkStatus();
-  KW_MIGRATE_TRY(source->Connect());
+  KW_RETURN_IF_ERROR(source->Connect());
   const Client& client = source->client();
   return CheckSourceIsClear(QueryEncryption(client.context(), client.endpoint()), source->name(),
                             "without [encryption] the copy");
 }
 
 absl::Status MakeInitialCopy(Cluster* source, const RestoreFlags& place) {
-  KW_MIGRATE_LET(store, FindStore(place));
+  KW_ASSIGN_OR_RETURN(const auto store, FindStore(place));
   if (const std::string error = CheckState(place); !error.empty())
     return absl::FailedPreconditionError(error);
   const path snapshot = store.parent_path() / kSnapshotName;

@@ -15,13 +15,13 @@ bool IsPairedLock(int64_t id) { return (id & (kNoteValueMask + 1)) != 0; }
 }  // namespace
 
 absl::StatusOr<bool> IsLockTaken(Cluster* cluster, NoteKind kind, int64_t own_id, bool ignores_paired) {
-  KW_MIGRATE_LET(ids, cluster->ListNotes(kind));
+  KW_ASSIGN_OR_RETURN(const auto ids, cluster->ListNotes(kind));
   // A member that lacks the own lease lags, and may lack earlier ones too.
   if (own_id != 0 && !ids.contains(own_id))
     return absl::UnavailableError(cluster->name() + ": a member lags");
   for (const int64_t id : ids) {
     if (id == own_id || (ignores_paired && IsPairedLock(id))) continue;
-    KW_MIGRATE_LET(lease, cluster->ReadLease(id));
+    KW_ASSIGN_OR_RETURN(const auto lease, cluster->ReadLease(id));
     if (lease.ttl() > 0) return true;
   }
   return false;
@@ -45,13 +45,13 @@ absl::Status LeaseLock::TryAcquire(LockPairing pairing) {
   if (is_held()) return absl::OkStatus();
   Release();
   const auto check_free = [&](int64_t own_id) -> absl::Status {
-    KW_MIGRATE_LET(is_taken, IsLockTaken(&cluster_, kind_, own_id, pairing.ignores_paired));
+    KW_ASSIGN_OR_RETURN(const auto is_taken, IsLockTaken(&cluster_, kind_, own_id, pairing.ignores_paired));
     return is_taken ? absl::AlreadyExistsError("another `keywayctl migrate` is running") : absl::OkStatus();
   };
-  KW_MIGRATE_TRY(check_free(0));
+  KW_RETURN_IF_ERROR(check_free(0));
   const int64_t id = MakeNoteId(kind_, std::random_device()(), pairing.is_paired);
   const Clock::time_point start = Clock::now();
-  KW_MIGRATE_TRY(cluster_.GrantLease(id, ttl_s_));
+  KW_RETURN_IF_ERROR(cluster_.GrantLease(id, ttl_s_));
   if (const absl::Status status = check_free(id); !status.ok()) {
     cluster_.RevokeLease(id).IgnoreError();
     return status;
@@ -84,10 +84,10 @@ absl::Status LeaseLock::CheckHeld() const {
 }
 
 absl::Status LeaseLock::Confirm() {
-  KW_MIGRATE_TRY(CheckHeld());
-  KW_MIGRATE_LET(lease, cluster_.ReadLease(id_));
+  KW_RETURN_IF_ERROR(CheckHeld());
+  KW_ASSIGN_OR_RETURN(const auto lease, cluster_.ReadLease(id_));
   if (lease.ttl() <= 0) held_until_ = Clock::time_point::min();
-  KW_MIGRATE_TRY(CheckHeld());
+  KW_RETURN_IF_ERROR(CheckHeld());
   if (FindLockValidity(lease.ttl()) > kChangeDelayMax) return absl::OkStatus();
   return absl::UnavailableError("the lock on " + cluster_.name() + " was not renewed in time");
 }

@@ -18,7 +18,7 @@ constexpr size_t kLostLinesMax = 1000;
 absl::StatusOr<int64_t> FindSharedRevision(Cluster* primary, int64_t takeover_revision) {
   int64_t shared = takeover_revision;
   for (const NoteKind kind : {NoteKind::kPrimarySeen, NoteKind::kDiverged}) {
-    KW_MIGRATE_LET(note, primary->ReadNote(kind));
+    KW_ASSIGN_OR_RETURN(const auto note, primary->ReadNote(kind));
     if (note && note->value > 0) shared = std::min(shared, note->value);
   }
   return shared;
@@ -31,14 +31,14 @@ absl::StatusOr<std::vector<Write>> FindCompactedDeletions(Cluster* primary, Clus
   KeyPages remaining(&replaced->client(), "", compacted, /*keys_only=*/true, kScannedPageKeysMax);
   mvccpb::KeyValue pair;
   mvccpb::KeyValue other;
-  KW_MIGRATE_TRY(replaced->Explain(remaining.ReadNext(&other).code));
+  KW_RETURN_IF_ERROR(replaced->Explain(remaining.ReadNext(&other).code));
   std::vector<Write> deletions;
   while (deletions.size() < kReportedWritesMax) {
-    KW_MIGRATE_TRY(primary->Explain(inherited.ReadNext(&pair).code));
+    KW_RETURN_IF_ERROR(primary->Explain(inherited.ReadNext(&pair).code));
     if (pair.key().empty()) break;
     if (pair.create_revision() > shared || pair.mod_revision() > takeover_revision) continue;
     while (!other.key().empty() && other.key() < pair.key())
-      KW_MIGRATE_TRY(replaced->Explain(remaining.ReadNext(&other).code));
+      KW_RETURN_IF_ERROR(replaced->Explain(remaining.ReadNext(&other).code));
     if (other.key() != pair.key())
       deletions.push_back({.revision = compacted, .is_deletion = true, .key = pair.key()});
   }
@@ -56,7 +56,7 @@ absl::StatusOr<std::vector<Write>> FindDisplacedWrites(Cluster* primary, std::sp
     etcdserverpb::RangeRequest request;
     etcdserverpb::RangeResponse found;
     request.set_key(write.key);
-    KW_MIGRATE_TRY(primary->Call(kRange, request, &found));
+    KW_RETURN_IF_ERROR(primary->Call(kRange, request, &found));
     const bool is_shown =
         found.kvs().empty()
             ? write.is_deletion
@@ -72,18 +72,20 @@ absl::StatusOr<std::vector<Write>> FindDisplacedWrites(Cluster* primary, std::sp
 }  // namespace
 
 absl::Status ListLostWrites(Cluster* primary, Cluster* replaced) {
-  KW_MIGRATE_LET(takeover, primary->ReadNote(NoteKind::kTakeover));
+  KW_ASSIGN_OR_RETURN(const auto takeover, primary->ReadNote(NoteKind::kTakeover));
   if (!takeover) return absl::OkStatus();
-  KW_MIGRATE_LET(shared, FindSharedRevision(primary, takeover->value));
-  KW_MIGRATE_LET(last, replaced->ReadRevision());
-  KW_MIGRATE_LET(doubtful, ReadRemainingWrites(replaced, shared + 1, std::min(takeover->value, last)));
-  KW_MIGRATE_LET(displaced, FindDisplacedWrites(primary, doubtful.writes, takeover->value));
-  KW_MIGRATE_LET(later, ReadRemainingWrites(replaced, takeover->value + 1, last));
+  KW_ASSIGN_OR_RETURN(const auto shared, FindSharedRevision(primary, takeover->value));
+  KW_ASSIGN_OR_RETURN(const auto last, replaced->ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto doubtful,
+                      ReadRemainingWrites(replaced, shared + 1, std::min(takeover->value, last)));
+  KW_ASSIGN_OR_RETURN(const auto displaced, FindDisplacedWrites(primary, doubtful.writes, takeover->value));
+  KW_ASSIGN_OR_RETURN(const auto later, ReadRemainingWrites(replaced, takeover->value + 1, last));
   WriteList lost = {displaced, std::max(doubtful.compacted_revision, later.compacted_revision)};
   lost.writes.insert(lost.writes.end(), later.writes.begin(), later.writes.end());
   if (lost.compacted_revision != 0) {
-    KW_MIGRATE_LET(deletions, FindCompactedDeletions(primary, replaced, shared, takeover->value,
-                                                     lost.compacted_revision));
+    KW_ASSIGN_OR_RETURN(
+        const auto deletions,
+        FindCompactedDeletions(primary, replaced, shared, takeover->value, lost.compacted_revision));
     lost.writes.insert(lost.writes.end(), deletions.begin(), deletions.end());
     std::ranges::stable_sort(lost.writes, {}, &Write::revision);
   }

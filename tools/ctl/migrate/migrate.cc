@@ -76,7 +76,7 @@ int CheckClustersDiffer(Clusters* clusters) {
 
 // A copy of a cluster that is not the primary would lack writes, and must not replace the one that has them.
 absl::Status CheckOldClusterServes(Cluster* old_cluster) {
-  KW_MIGRATE_LET(marks, old_cluster->ReadMarks());
+  KW_ASSIGN_OR_RETURN(const auto marks, old_cluster->ReadMarks());
   if (marks.has_taken_over)
     return absl::FailedPreconditionError(ExplainSituation({Phase::kTakenOver, Side::kOld}));
   if (!marks.is_copy && !marks.is_fenced) return absl::OkStatus();
@@ -88,16 +88,16 @@ absl::Status CheckOldClusterServes(Cluster* old_cluster) {
 // Returns whether it has made a copy.
 absl::StatusOr<bool> CopyIfNeeded(Clusters* clusters, const MigrationFlags& flags, bool checks) {
   if (!flags.has_place()) return false;
-  KW_MIGRATE_LET(is_needed, NeedsInitialCopy(flags.place));
+  KW_ASSIGN_OR_RETURN(const auto is_needed, NeedsInitialCopy(flags.place));
   if (!is_needed) return false;
   if (const std::string error = CheckState(flags.place); !error.empty())
     return absl::FailedPreconditionError(error);
   const Client& source = clusters->old_side.client();
   if (!clusters->old_side.Connect().ok()) return absl::FailedPreconditionError(DescribeSourceError(source));
-  KW_MIGRATE_TRY(CheckOldClusterServes(&clusters->old_side));
-  KW_MIGRATE_TRY(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
-  if (checks) KW_MIGRATE_TRY(RunCheck(clusters, flags));
-  KW_MIGRATE_TRY(MakeInitialCopy(&clusters->old_side, flags.place));
+  KW_RETURN_IF_ERROR(CheckOldClusterServes(&clusters->old_side));
+  KW_RETURN_IF_ERROR(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
+  if (checks) KW_RETURN_IF_ERROR(RunCheck(clusters, flags));
+  KW_RETURN_IF_ERROR(MakeInitialCopy(&clusters->old_side, flags.place));
   return true;
 }
 
@@ -130,16 +130,16 @@ int RunTrialCommand(Clusters* clusters, const CommandLine& line) {
 absl::Status Restart(Clusters* clusters, const MigrationFlags& flags) {
   if (!flags.has_place())
     return absl::InvalidArgumentError("--config is required: give this member's configuration");
-  KW_MIGRATE_TRY(CheckOldClusterServes(&clusters->old_side));
-  if (!flags.joins) KW_MIGRATE_TRY(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
-  KW_MIGRATE_LET(directories, FindMemberDirectories(flags.place));
-  KW_MIGRATE_LET(kept, SetDataAside(directories));
+  KW_RETURN_IF_ERROR(CheckOldClusterServes(&clusters->old_side));
+  if (!flags.joins) KW_RETURN_IF_ERROR(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
+  KW_ASSIGN_OR_RETURN(const auto directories, FindMemberDirectories(flags.place));
+  KW_ASSIGN_OR_RETURN(const auto kept, SetDataAside(directories));
   if (!kept.empty()) Announce("The earlier data is kept in " + Joined(kept, " and ") + ".");
   if (flags.joins) {
     Announce("This member gets its data from the others when it starts.");
     return absl::OkStatus();
   }
-  KW_MIGRATE_TRY(MakeInitialCopy(&clusters->old_side, flags.place));
+  KW_RETURN_IF_ERROR(MakeInitialCopy(&clusters->old_side, flags.place));
   Announce(absl::StrCat(kCopiedText,
                         " Each of them must first run this command with --join. A running "
                         "`keywayctl migrate trial` continues by itself."));

@@ -60,18 +60,18 @@ void NestOperations(int group_size, etcdserverpb::TxnRequest* txn) {
 
 absl::Status Replicator::Run(const std::function<bool()>& may_continue) {
   leases_.ForgetEnsured();
-  KW_MIGRATE_TRY(Reconcile());
-  KW_MIGRATE_TRY(copy_->RemoveNotes({NoteKind::kTakeover}));  // It was canceled before its first write.
+  KW_RETURN_IF_ERROR(Reconcile());
+  KW_RETURN_IF_ERROR(copy_->RemoveNotes({NoteKind::kTakeover}));  // It was canceled before its first write.
   RevisionStream stream(primary_, revision_ + 1);
   std::vector<Revision> revisions;
   std::span<const Revision> pending;
   for (Clock::time_point next_housekeeping = Clock::now();;) {
     if (Clock::now() >= next_housekeeping) {
       const int64_t before = revision_;
-      KW_MIGRATE_TRY(Reconcile());
+      KW_RETURN_IF_ERROR(Reconcile());
       if (revision_ < before) return absl::UnavailableError(copy_->name() + " was replaced by an older copy");
-      KW_MIGRATE_TRY(leases_.Synchronize(/*revokes=*/true));
-      KW_MIGRATE_TRY(MirrorCompaction());
+      KW_RETURN_IF_ERROR(leases_.Synchronize(/*revokes=*/true));
+      KW_RETURN_IF_ERROR(MirrorCompaction());
       next_housekeeping = Clock::now() + kHousekeepingInterval;
     }
     if (!may_continue()) return absl::OkStatus();
@@ -85,30 +85,31 @@ absl::Status Replicator::Run(const std::function<bool()>& may_continue) {
         return may_resume ? absl::UnavailableError(status.message())
                           : ExplainOvertakenCopy(primary_, copy_, revision_);
       }
-      KW_MIGRATE_TRY(status);
+      KW_RETURN_IF_ERROR(status);
       pending = revisions;
       continue;
     }
-    KW_MIGRATE_LET(has_progressed, ApplyTogether(pending));
-    if (!has_progressed) KW_MIGRATE_TRY(ApplyAlone(pending.front()));
+    KW_ASSIGN_OR_RETURN(const auto has_progressed, ApplyTogether(pending));
+    if (!has_progressed) KW_RETURN_IF_ERROR(ApplyAlone(pending.front()));
   }
 }
 
 // Revisions of the copy that this object has not seen arrive are either its own with a lost response, or foreign.
 absl::Status Replicator::Reconcile() {
-  KW_MIGRATE_LET(verified_revision, VerifyCopy(primary_, copy_, revision_));
+  KW_ASSIGN_OR_RETURN(const auto verified_revision, VerifyCopy(primary_, copy_, revision_));
   revision_ = verified_revision;
   return absl::OkStatus();
 }
 
 // The same compaction keeps the copy as small as the primary, and their hashes comparable.
 absl::Status Replicator::MirrorCompaction() {
-  KW_MIGRATE_LET(oldest, primary_->FindOldestRevision(std::min(compacted_revision_, revision_), revision_));
+  KW_ASSIGN_OR_RETURN(const auto oldest,
+                      primary_->FindOldestRevision(std::min(compacted_revision_, revision_), revision_));
   if (oldest <= compacted_revision_) return absl::OkStatus();
   // The history of a copy that cannot catch up may be needed to find foreign writes.
-  KW_MIGRATE_LET(readable, primary_->FindOldestRevision(oldest, oldest + 1));
+  KW_ASSIGN_OR_RETURN(const auto readable, primary_->FindOldestRevision(oldest, oldest + 1));
   if (readable != oldest) return absl::OkStatus();
-  KW_MIGRATE_TRY(copy_->Compact(oldest));
+  KW_RETURN_IF_ERROR(copy_->Compact(oldest));
   compacted_revision_ = oldest;
   return absl::OkStatus();
 }
@@ -127,7 +128,7 @@ absl::StatusOr<bool> Replicator::ApplyTogether(std::span<const Revision> revisio
     requests.push_back(*std::move(request));
   }
   Client& client = copy_->client();
-  KW_MIGRATE_TRY(copy_->PrepareChange());
+  KW_RETURN_IF_ERROR(copy_->PrepareChange());
   const Clock::time_point start = Clock::now();
   const std::vector<std::unique_ptr<Rpc>> calls = SendTransactions(&client, requests, is_paced);
   size_t applied = 0;
@@ -142,7 +143,7 @@ absl::StatusOr<bool> Replicator::ApplyTogether(std::span<const Revision> revisio
   }
   // A small batch shows only that the copy keeps up, and not how fast it could be.
   if (requests.size() >= kWindowMin) pacer_.RecordBatch(is_paced, calls.size(), applied, start, Clock::now());
-  if (is_displaced) KW_MIGRATE_TRY(Reconcile());
+  if (is_displaced) KW_RETURN_IF_ERROR(Reconcile());
   if (!is_paced && (applied < calls.size() || applied == window_)) {
     window_ = std::clamp(2 * applied, kWindowMin, kWindowMax);
   }
@@ -150,7 +151,7 @@ absl::StatusOr<bool> Replicator::ApplyTogether(std::span<const Revision> revisio
 }
 
 absl::Status Replicator::ApplyAlone(const Revision& revision) {
-  KW_MIGRATE_TRY(Reconcile());
+  KW_RETURN_IF_ERROR(Reconcile());
   if (revision_ >= revision.number) return absl::OkStatus();
   if (revision_ + 1 < revision.number) return absl::UnavailableError(copy_->name() + " has lost revisions");
   leases_.ForgetEnsured();
@@ -161,12 +162,12 @@ absl::Status Replicator::ApplyAlone(const Revision& revision) {
                      revision.events.size(), " keys. If that exceeds a limit or the quota of ", copy_->name(),
                      ", raise it with `keywayctl settings set`, or with etcd's flags"));
   }
-  KW_MIGRATE_TRY(result.status());
+  KW_RETURN_IF_ERROR(result.status());
   if (*result == revision.number) {
     revision_ = revision.number;
     return absl::OkStatus();
   }
-  KW_MIGRATE_TRY(Reconcile());
+  KW_RETURN_IF_ERROR(Reconcile());
   if (revision_ >= revision.number) return absl::OkStatus();
   // The transaction's conditions hold on every true copy, so an older difference must have gone unnoticed.
   revision_ = 0;
@@ -175,17 +176,17 @@ absl::Status Replicator::ApplyAlone(const Revision& revision) {
 
 // Returns the revision that the change got on the copy, or 0 if its conditions did not hold.
 absl::StatusOr<int64_t> Replicator::SendAlone(const Revision& revision) {
-  KW_MIGRATE_LET(lease, FindEndedLease(revision.events));
+  KW_ASSIGN_OR_RETURN(const auto lease, FindEndedLease(revision.events));
   if (lease != 0) {
     etcdserverpb::LeaseRevokeRequest request;
     etcdserverpb::LeaseRevokeResponse response;
     request.set_id(lease);
-    KW_MIGRATE_TRY(copy_->Call(kLeaseRevoke, request, &response));
+    KW_RETURN_IF_ERROR(copy_->Call(kLeaseRevoke, request, &response));
     return response.header().revision();
   }
-  KW_MIGRATE_LET(request, MakeTransaction(revision));
+  KW_ASSIGN_OR_RETURN(const auto request, MakeTransaction(revision));
   etcdserverpb::TxnResponse response;
-  KW_MIGRATE_TRY(copy_->Call(kTxn, request, &response));
+  KW_RETURN_IF_ERROR(copy_->Call(kTxn, request, &response));
   return response.succeeded() ? response.header().revision() : 0;
 }
 
@@ -195,9 +196,9 @@ absl::StatusOr<int64_t> Replicator::FindEndedLease(const Events& events) {
   etcdserverpb::RangeRequest request;
   etcdserverpb::RangeResponse first;
   request.set_key(events.front().kv().key());
-  KW_MIGRATE_TRY(copy_->Call(kRange, request, &first));
+  KW_RETURN_IF_ERROR(copy_->Call(kRange, request, &first));
   if (first.kvs().empty() || first.kvs(0).lease() == 0) return 0;
-  KW_MIGRATE_LET(lease, copy_->ReadLease(first.kvs(0).lease(), /*with_keys=*/true));
+  KW_ASSIGN_OR_RETURN(const auto lease, copy_->ReadLease(first.kvs(0).lease(), /*with_keys=*/true));
   const std::set<std::string_view> keys(lease.keys().begin(), lease.keys().end());
   const bool is_same = std::ranges::equal(events, keys, [](const mvccpb::Event& event, std::string_view key) {
     return event.type() == mvccpb::Event::DELETE && event.kv().key() == key;
@@ -214,14 +215,14 @@ absl::StatusOr<etcdserverpb::TxnRequest> Replicator::MakeTransaction(const Revis
   for (size_t i = 0; i < events.size();) {
     const mvccpb::KeyValue& pair = events[i].kv();
     if (events[i].type() == mvccpb::Event::DELETE) {
-      KW_MIGRATE_LET(count, CountRangeDeletion(events, i));
+      KW_ASSIGN_OR_RETURN(const auto count, CountRangeDeletion(events, i));
       etcdserverpb::DeleteRangeRequest* const deletion = txn.add_success()->mutable_request_delete_range();
       deletion->set_key(pair.key());
       if (count > 1) deletion->set_range_end(events[i + count - 1].kv().key() + '\0');
       i += count;
       continue;
     }
-    KW_MIGRATE_TRY(leases_.Ensure(pair.lease()));
+    KW_RETURN_IF_ERROR(leases_.Ensure(pair.lease()));
     etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
     put->set_key(pair.key());
     put->set_value(pair.value());
@@ -250,7 +251,7 @@ absl::StatusOr<size_t> Replicator::CountRangeDeletion(const Events& events, size
   size_t too_many = end - first + 1;
   for (bool grows = true; too_many - count > 1;) {
     const size_t candidate = grows ? std::min(count * 2, too_many - 1) : (count + too_many) / 2;
-    KW_MIGRATE_LET(is_range, IsWholeRange(events, first, candidate));
+    KW_ASSIGN_OR_RETURN(const auto is_range, IsWholeRange(events, first, candidate));
     (is_range ? count : too_many) = candidate;
     grows = grows && is_range;
   }
@@ -272,7 +273,7 @@ absl::StatusOr<bool> Replicator::IsWholeRange(const Events& events, size_t first
   request.set_key(low);
   request.set_range_end(high + '\0');
   request.set_count_only(true);
-  KW_MIGRATE_TRY(copy_->Call(kRange, request, &response));
+  KW_RETURN_IF_ERROR(copy_->Call(kRange, request, &response));
   return response.count() - deleted_earlier == static_cast<int64_t>(count);
 }
 

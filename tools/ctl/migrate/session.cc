@@ -52,9 +52,9 @@ bool ReplicationSession::Replicate() {
 }
 
 absl::Status ReplicationSession::ReplicateWithLock() {
-  KW_MIGRATE_TRY(lock_.TryAcquire());
+  KW_RETURN_IF_ERROR(lock_.TryAcquire());
   if (options_.needs_copy_mark) {
-    KW_MIGRATE_LET(is_copy, copy_.IsCopy());
+    KW_ASSIGN_OR_RETURN(const auto is_copy, copy_.IsCopy());
     if (!is_copy) return absl::CancelledError(copy_.name() + " is no longer a copy");
   }
   const bool compares_every_key = replicator_.revision() == 0;

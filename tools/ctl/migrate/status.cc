@@ -35,7 +35,7 @@ absl::Status MeasureLag(Cluster* copy, int64_t goal, StatusReport* report) {
   const Clock::time_point end = copy->client().Timeout();
   const int64_t first = *report->revisions[report->situation.copy()];
   for (Clock::time_point asked = start;; asked = Clock::now()) {
-    KW_MIGRATE_LET(revision, copy->ReadRevision());
+    KW_ASSIGN_OR_RETURN(const auto revision, copy->ReadRevision());
     if (revision >= goal) report->lag = asked - start;
     if (revision >= goal || (revision > first && asked >= start + kLagWaitMax)) return absl::OkStatus();
     if (revision <= first && asked >= end)
@@ -45,7 +45,7 @@ absl::Status MeasureLag(Cluster* copy, int64_t goal, StatusReport* report) {
 }
 
 absl::Status InspectUsers(Cluster* primary, Cluster* copy) {
-  KW_MIGRATE_LET(names, CompareUsers(primary, copy));
+  KW_ASSIGN_OR_RETURN(const auto names, CompareUsers(primary, copy));
   if (names.empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrCat(
       "The clusters differ in: ", Joined(names, ", "),
@@ -62,9 +62,9 @@ absl::Status InspectFencedUsers(Cluster* primary, Cluster* copy) {
 
 // Once the primary has compacted the copy's revision, no comparison can list the foreign writes.
 absl::Status ListWritesAfterDivergence(Cluster* copy, int64_t copy_revision) {
-  KW_MIGRATE_LET(divergence, copy->ReadNote(NoteKind::kDiverged));
+  KW_ASSIGN_OR_RETURN(const auto divergence, copy->ReadNote(NoteKind::kDiverged));
   if (!divergence || divergence->value == 0) return absl::OkStatus();
-  KW_MIGRATE_LET(list, ReadRemainingWrites(copy, divergence->value + 1, copy_revision));
+  KW_ASSIGN_OR_RETURN(const auto list, ReadRemainingWrites(copy, divergence->value + 1, copy_revision));
   return absl::DataLossError(absl::StrCat(
       "After the last verified revision, ", copy->name(),
       " has received these writes. Some may be replicated ones:", FormatWriteList(list, kDivergedLinesMax)));
@@ -72,11 +72,11 @@ absl::Status ListWritesAfterDivergence(Cluster* copy, int64_t copy_revision) {
 
 absl::Status InspectCopy(Cluster* primary, Cluster* copy, StatusReport* report) {
   const Situation& situation = report->situation;
-  KW_MIGRATE_LET(server, copy->Describe());
+  KW_ASSIGN_OR_RETURN(const auto server, copy->Describe());
   if (const std::string warning = WarnOfFullCopy(server, copy->name()); !warning.empty()) {
     report->problems.push_back(warning);
   }
-  KW_MIGRATE_LET(divergence, copy->ReadNote(NoteKind::kDiverged));
+  KW_ASSIGN_OR_RETURN(const auto divergence, copy->ReadNote(NoteKind::kDiverged));
   // A comparison finds nothing once the foreign writes were repeated on the primary, or compacted.
   if (divergence) {
     return absl::DataLossError(
@@ -85,14 +85,14 @@ absl::Status InspectCopy(Cluster* primary, Cluster* copy, StatusReport* report) 
                      ". Keep its data. Once that is resolved, restart `keywayctl migrate trial`"));
   }
   if (situation == Situation{Phase::kCopyFenced, Side::kNew}) {
-    KW_MIGRATE_LET(trials, primary->ListNotes(NoteKind::kTrial));
+    KW_ASSIGN_OR_RETURN(const auto trials, primary->ListNotes(NoteKind::kTrial));
     if (trials.empty())
       report->problems.emplace_back(
           "Nothing has renewed leases on the copy. Start `keywayctl migrate trial`");
     return CheckNoLeaseExpired(copy);
   }
   if (situation.phase != Phase::kFollowing) return absl::OkStatus();
-  KW_MIGRATE_LET(is_replicating, IsLockTaken(copy, NoteKind::kWriterLock));
+  KW_ASSIGN_OR_RETURN(const auto is_replicating, IsLockTaken(copy, NoteKind::kWriterLock));
   report->is_replicating = is_replicating;
   if (!is_replicating)
     return absl::UnavailableError("Nothing is replicating. Start `keywayctl migrate trial`");

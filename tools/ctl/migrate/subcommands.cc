@@ -45,14 +45,14 @@ void WarnOfChangedUsers(Clusters* clusters, const Observation& seen) {
 
 absl::Status AdoptCopy(Clusters* clusters, CutoverLock* lock, Side side, int64_t verified_revision) {
   Cluster* const copy = &(*clusters)[side];
-  KW_MIGRATE_TRY(lock->SetMark(side, &Marks::is_copy, true));
-  KW_MIGRATE_TRY(copy->RemoveNotes({NoteKind::kDiverged, NoteKind::kPrimarySeen, NoteKind::kTakeover}));
+  KW_RETURN_IF_ERROR(lock->SetMark(side, &Marks::is_copy, true));
+  KW_RETURN_IF_ERROR(copy->RemoveNotes({NoteKind::kDiverged, NoteKind::kPrimarySeen, NoteKind::kTakeover}));
   return copy->WriteNote(NoteKind::kVerified, {verified_revision, ReadUnixTime()});
 }
 
 absl::StatusOr<bool> HasUntouchedUsers(Cluster* cluster) {
-  KW_MIGRATE_LET(release, cluster->ReadNote(NoteKind::kReleased));
-  KW_MIGRATE_LET(stamp, ReadAuthStamp(cluster));
+  KW_ASSIGN_OR_RETURN(const auto release, cluster->ReadNote(NoteKind::kReleased));
+  KW_ASSIGN_OR_RETURN(const auto stamp, ReadAuthStamp(cluster));
   return release && release->extra == stamp;
 }
 

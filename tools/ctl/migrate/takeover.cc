@@ -19,7 +19,7 @@ absl::Status WriteFillers(Cluster* cluster, int64_t count) {
   etcdserverpb::PutRequest request;
   etcdserverpb::PutResponse ignored;
   request.set_key(std::string(kFillerKey));
-  KW_MIGRATE_TRY(cluster->Call(kPut, request, &ignored));
+  KW_RETURN_IF_ERROR(cluster->Call(kPut, request, &ignored));
   request.set_ignore_value(true);
   std::vector<std::unique_ptr<Rpc>> calls;
   for (int64_t i = 1; i < count; ++i) {
@@ -35,19 +35,19 @@ absl::Status WriteFillers(Cluster* cluster, int64_t count) {
 // Returns the revision at which the cluster is compacted.
 absl::StatusOr<int64_t> BumpAndCompact(Cluster* cluster, int64_t goal) {
   for (int64_t batch = 1;; ++batch) {
-    KW_MIGRATE_LET(revision, cluster->ReadRevision());
+    KW_ASSIGN_OR_RETURN(const auto revision, cluster->ReadRevision());
     if (revision >= goal) break;
     if (batch % (kFillersPerCompaction / kFillersInFlight) == 0) {
-      KW_MIGRATE_TRY(cluster->Compact(revision));
+      KW_RETURN_IF_ERROR(cluster->Compact(revision));
       Announce(absl::StrCat("At revision ", revision, " of ", goal, " ..."));
     }
-    KW_MIGRATE_TRY(WriteFillers(cluster, std::min(kFillersInFlight, goal - revision)));
+    KW_RETURN_IF_ERROR(WriteFillers(cluster, std::min(kFillersInFlight, goal - revision)));
   }
   etcdserverpb::DeleteRangeRequest request;
   etcdserverpb::DeleteRangeResponse response;
   request.set_key(std::string(kFillerKey));
-  KW_MIGRATE_TRY(cluster->Call(kDeleteRange, request, &response));
-  KW_MIGRATE_TRY(cluster->Compact(response.header().revision()));
+  KW_RETURN_IF_ERROR(cluster->Call(kDeleteRange, request, &response));
+  KW_RETURN_IF_ERROR(cluster->Compact(response.header().revision()));
   return response.header().revision();
 }
 
@@ -77,11 +77,11 @@ absl::Status OpenAlone(Clusters* clusters, Side side, bool was_source_reachable)
   source.DiscoverMembers(&(*clusters)[side]);
   const Observation seen = Observe(clusters);
   CutoverLock lock(clusters);
-  KW_MIGRATE_TRY(lock.Acquire(seen));
+  KW_RETURN_IF_ERROR(lock.Acquire(seen));
   const bool is_reachable = !absl::IsUnavailable(seen.errors[OtherSide(side)]);
   if (seen.situation != Situation{Phase::kTakingOver, side} || (is_reachable && !was_source_reachable))
     return absl::FailedPreconditionError(is_reachable ? source.name() + " is back" : "the state has changed");
-  if (is_reachable) KW_MIGRATE_TRY(lock.Close(OtherSide(side)));
+  if (is_reachable) KW_RETURN_IF_ERROR(lock.Close(OtherSide(side)));
   return lock.SetMark(side, &Marks::is_copy, false);
 }
 
@@ -89,27 +89,27 @@ absl::Status TakeOver(Clusters* clusters, Side side, const Observation& seen, in
   const LeaseRenewer renewer((*clusters)[side], true);
   {
     CutoverLock lock(clusters);
-    KW_MIGRATE_TRY(lock.Acquire(seen));
+    KW_RETURN_IF_ERROR(lock.Acquire(seen));
     // This mark makes a running trial release the writer's lock, and fence the source when it returns.
-    KW_MIGRATE_TRY(lock.SetMark(side, &Marks::has_taken_over, true));
-    KW_MIGRATE_TRY(lock.SetMark(side, &Marks::is_fenced, false));
+    KW_RETURN_IF_ERROR(lock.SetMark(side, &Marks::has_taken_over, true));
+    KW_RETURN_IF_ERROR(lock.SetMark(side, &Marks::is_fenced, false));
   }
   // The bump holds only the writer's lock, so that the opposite cutover can cancel it.
   LeaseLock lock((*clusters)[side], NoteKind::kWriterLock, kLongLockTtlS);
-  KW_MIGRATE_TRY(lock.Acquire(std::chrono::minutes(1)));
+  KW_RETURN_IF_ERROR(lock.Acquire(std::chrono::minutes(1)));
   Cluster writer = (*clusters)[side].Clone();
   Cluster* const target = &writer;
   target->GuardChanges({.confirm = [&lock] { return lock.Confirm(); }, .limits_delay = true});
-  KW_MIGRATE_LET(marks, target->ReadMarks());
+  KW_ASSIGN_OR_RETURN(const auto marks, target->ReadMarks());
   if (!marks.is_copy || !marks.has_taken_over)
     return absl::FailedPreconditionError("another command has finished or canceled this switch");
-  KW_MIGRATE_LET(earlier, target->ReadNote(NoteKind::kTakeover));
-  KW_MIGRATE_LET(revision, target->ReadRevision());
-  if (!earlier) KW_MIGRATE_TRY(target->WriteNote(NoteKind::kTakeover, {revision, ReadUnixTime()}));
-  KW_MIGRATE_LET(compacted, BumpAndCompact(target, std::max(goal, revision + 1)));
-  KW_MIGRATE_TRY(RenewAllLeases(target));
-  KW_MIGRATE_TRY(lock.Confirm());
-  KW_MIGRATE_TRY(OpenAlone(clusters, side, seen.marks[OtherSide(side)].has_value()));
+  KW_ASSIGN_OR_RETURN(const auto earlier, target->ReadNote(NoteKind::kTakeover));
+  KW_ASSIGN_OR_RETURN(const auto revision, target->ReadRevision());
+  if (!earlier) KW_RETURN_IF_ERROR(target->WriteNote(NoteKind::kTakeover, {revision, ReadUnixTime()}));
+  KW_ASSIGN_OR_RETURN(const auto compacted, BumpAndCompact(target, std::max(goal, revision + 1)));
+  KW_RETURN_IF_ERROR(RenewAllLeases(target));
+  KW_RETURN_IF_ERROR(lock.Confirm());
+  KW_RETURN_IF_ERROR(OpenAlone(clusters, side, seen.marks[OtherSide(side)].has_value()));
   Announce(absl::StrCat("Switched with the data of revision ", earlier ? earlier->value : revision, ". Now ",
                         target->name(), " is at revision ", compacted,
                         " and compacted there. A watch that resumes from an earlier revision fails, and its "
@@ -126,11 +126,11 @@ absl::Status RunTakeover(Clusters* clusters, Side side, const Observation& seen,
   Cluster& source = (*clusters)[OtherSide(side)];
   Cluster& target = (*clusters)[side];
   if (seen.marks[side]->is_retired) return absl::FailedPreconditionError(ExplainSituation(seen.situation));
-  KW_MIGRATE_LET(begun, target.ReadNote(NoteKind::kTakeover));
-  KW_MIGRATE_LET(current, target.ReadRevision());
-  KW_MIGRATE_LET(contact, target.ReadNote(NoteKind::kPrimarySeen));
-  KW_MIGRATE_LET(rate, target.ReadNote(NoteKind::kPeakRate));
-  KW_MIGRATE_LET(divergence, target.ReadNote(NoteKind::kDiverged));
+  KW_ASSIGN_OR_RETURN(const auto begun, target.ReadNote(NoteKind::kTakeover));
+  KW_ASSIGN_OR_RETURN(const auto current, target.ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto contact, target.ReadNote(NoteKind::kPrimarySeen));
+  KW_ASSIGN_OR_RETURN(const auto rate, target.ReadNote(NoteKind::kPeakRate));
+  KW_ASSIGN_OR_RETURN(const auto divergence, target.ReadNote(NoteKind::kDiverged));
   const int64_t revision = begun ? begun->value : current;
   if (!seen.errors[OtherSide(side)].ok())
     PrintLine(absl::StrCat("Cannot reach ", seen.errors[OtherSide(side)].message()));
@@ -164,7 +164,7 @@ absl::Status RunTakeover(Clusters* clusters, Side side, const Observation& seen,
     return absl::FailedPreconditionError(
         "nothing was changed. To switch without these writes, add --accept-loss");
   }
-  KW_MIGRATE_TRY(Confirm(flags, "Switch, and lose these writes?"));
+  KW_RETURN_IF_ERROR(Confirm(flags, "Switch, and lose these writes?"));
   if (const absl::Status status = TakeOver(clusters, side, seen, goal); !status.ok()) {
     return {status.code(),
             absl::StrCat(status.message(), "\n", ExplainSituation(Observe(clusters).situation))};

@@ -37,14 +37,14 @@ class Trial {
         flags_(flags) {}
 
   absl::Status Run() {
-    if (!flags_.metrics_address.empty()) KW_MIGRATE_TRY(server_.Listen(flags_.metrics_address));
+    if (!flags_.metrics_address.empty()) KW_RETURN_IF_ERROR(server_.Listen(flags_.metrics_address));
     for (;; std::this_thread::sleep_for(kTrialTick)) {
       const Observation seen = Observe(&probes_);
       const Phase phase = seen.situation.phase;
       const bool may_adopt = !has_had_copy_ && (phase == Phase::kUnstarted || phase == Phase::kFinished);
       if (may_adopt) {
         const absl::Status status = Adopt(seen);
-        if (!absl::IsUnavailable(status)) KW_MIGRATE_TRY(status);
+        if (!absl::IsUnavailable(status)) KW_RETURN_IF_ERROR(status);
         Report("adoption", status.ok() ? "" : absl::StrCat(status.message(), "; trying again"));
       } else if (phase == Phase::kUnstarted || phase == Phase::kFinished || phase == Phase::kEnded) {
         if (phase == Phase::kEnded) {
@@ -72,7 +72,7 @@ class Trial {
     if (side == Side::kNew && seen.situation.phase == Phase::kFinished)
       return absl::InvalidArgumentError(ExplainSituation(seen.situation));
     renewers_[side].set_active(true);
-    KW_MIGRATE_LET(revision, VerifyCopy(&clusters_[OtherSide(side)], copy, 0));
+    KW_ASSIGN_OR_RETURN(const auto revision, VerifyCopy(&clusters_[OtherSide(side)], copy, 0));
     // During the comparison, another trial may have adopted the cluster, and a cutover may have opened it.
     CutoverLock lock(&clusters_, side);
     const absl::Status locked = lock.Acquire(seen);
@@ -177,9 +177,9 @@ class Trial {
   absl::StatusOr<bool> TrackTrialMachines() {
     Cluster& cluster = probes_.new_side;
     const int64_t note_id = MakeNoteId(NoteKind::kSecondTrialExpected, 0);
-    KW_MIGRATE_LET(machines, cluster.ListNotes(NoteKind::kTrial));
-    KW_MIGRATE_LET(is_expected, cluster.RenewLease(note_id));
-    if (machines.size() > 1 && !is_expected) KW_MIGRATE_TRY(cluster.GrantLease(note_id, kNoteTtlBaseS));
+    KW_ASSIGN_OR_RETURN(const auto machines, cluster.ListNotes(NoteKind::kTrial));
+    KW_ASSIGN_OR_RETURN(const auto is_expected, cluster.RenewLease(note_id));
+    if (machines.size() > 1 && !is_expected) KW_RETURN_IF_ERROR(cluster.GrantLease(note_id, kNoteTtlBaseS));
     metrics_.trial_machines = machines.size();
     const bool is_last = is_expected && machines.size() < 2;
     Report("machines", is_last ? "Warning: no other machine runs a trial anymore. After a cutover, a reboot "
@@ -240,30 +240,30 @@ class Trial {
     if (absl::IsDataLoss(progress.error) && !has_stored_failure_) {
       // Only a comparison of every key can find a difference that is older than the replicated position.
       const bool is_recent = metrics_.copy_revision > progress.revision;
-      KW_MIGRATE_TRY(
+      KW_RETURN_IF_ERROR(
           copy->WriteNote(NoteKind::kDiverged, {is_recent ? progress.revision : 0, ReadUnixTime()}));
       has_stored_failure_ = true;
     }
     if (progress.verified.extra > metrics_.verified.extra ||
         progress.verified.value > metrics_.verified.value) {
-      KW_MIGRATE_TRY(copy->WriteNote(NoteKind::kVerified, progress.verified));
-      KW_MIGRATE_TRY(copy->RemoveNotes({NoteKind::kDiverged}));
+      KW_RETURN_IF_ERROR(copy->WriteNote(NoteKind::kVerified, progress.verified));
+      KW_RETURN_IF_ERROR(copy->RemoveNotes({NoteKind::kDiverged}));
       metrics_.verified = progress.verified;
     }
     const bool is_new_contact =
         contact_.value != stored_contact_.value || contact_.extra >= stored_contact_.extra + 10;
     if (is_new_contact && contact_.value != 0 && Clock::now() >= next_contact_note_) {
-      KW_MIGRATE_TRY(copy->WriteNote(NoteKind::kPrimarySeen, contact_));
+      KW_RETURN_IF_ERROR(copy->WriteNote(NoteKind::kPrimarySeen, contact_));
       stored_contact_ = contact_;
       next_contact_note_ = Clock::now() + std::chrono::seconds(1);
     }
     if (lag_.peak_rate() > peak_rate_) {
-      KW_MIGRATE_TRY(copy->WriteNote(NoteKind::kPeakRate, {lag_.peak_rate(), ReadUnixTime()}));
+      KW_RETURN_IF_ERROR(copy->WriteNote(NoteKind::kPeakRate, {lag_.peak_rate(), ReadUnixTime()}));
       peak_rate_ = lag_.peak_rate();
     }
     if (Clock::now() < next_quota_check_) return absl::OkStatus();
     next_quota_check_ = Clock::now() + std::chrono::seconds(10);
-    KW_MIGRATE_LET(server, copy->Describe());
+    KW_ASSIGN_OR_RETURN(const auto server, copy->Describe());
     metrics_.copy_quota_ratio = server.quota_bytes == 0 ? 0
                                                         : static_cast<double>(server.size_bytes) /
                                                               static_cast<double>(server.quota_bytes);

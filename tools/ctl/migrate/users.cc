@@ -58,22 +58,22 @@ absl::StatusOr<etcdserverpb::AuthStatusResponse> ReadAuthStatus(Cluster* cluster
 absl::StatusOr<Accounts> ListAccounts(Cluster* cluster) {
   Accounts accounts;
   etcdserverpb::AuthUserListResponse users;
-  KW_MIGRATE_TRY(cluster->Call(kUserList, {}, &users));
+  KW_RETURN_IF_ERROR(cluster->Call(kUserList, {}, &users));
   for (const std::string& name : users.users()) {
     etcdserverpb::AuthUserGetRequest request;
     etcdserverpb::AuthUserGetResponse user;
     request.set_name(name);
-    KW_MIGRATE_TRY(cluster->Call(kUserGet, request, &user));
+    KW_RETURN_IF_ERROR(cluster->Call(kUserGet, request, &user));
     accounts.users[name].roles = {user.roles().begin(), user.roles().end()};
   }
   etcdserverpb::AuthRoleListResponse roles;
-  KW_MIGRATE_TRY(cluster->Call(kRoleList, {}, &roles));
+  KW_RETURN_IF_ERROR(cluster->Call(kRoleList, {}, &roles));
   for (const std::string& name : roles.roles()) {
     if (name.starts_with(migration::kRolePrefix)) continue;
     etcdserverpb::AuthRoleGetRequest request;
     etcdserverpb::AuthRoleGetResponse role;
     request.set_role(name);
-    KW_MIGRATE_TRY(cluster->Call(kRoleGet, request, &role));
+    KW_RETURN_IF_ERROR(cluster->Call(kRoleGet, request, &role));
     // etcd reports all permissions for the role root, whatever it stores.
     if (name == "root") role.clear_perm();
     AddRole(name, role.perm(), &accounts);
@@ -83,9 +83,9 @@ absl::StatusOr<Accounts> ListAccounts(Cluster* cluster) {
 
 absl::StatusOr<Accounts> ReadAccounts(Cluster* cluster) {
   etcdserverpb::AuthUserListResponse users;
-  KW_MIGRATE_TRY(cluster->Call(kUserList, {}, &users));
+  KW_RETURN_IF_ERROR(cluster->Call(kUserList, {}, &users));
   if (users.users().empty()) return ListAccounts(cluster);
-  KW_MIGRATE_LET(auth, ReadAuthStatus(cluster));
+  KW_ASSIGN_OR_RETURN(const auto auth, ReadAuthStatus(cluster));
   TemporaryFile snapshot;
   // Run() would not repeat an attempt that fails with FAILED_PRECONDITION.
   if (const std::string error = snapshot.Make(""); !error.empty()) return absl::ResourceExhaustedError(error);
@@ -140,7 +140,7 @@ absl::StatusOr<std::string> ReadAuthVersion(Cluster* cluster) {
   if (status.ok())
     return absl::StrCat(response.authrevision(), response.enabled() ? " enabled" : " disabled");
   if (!absl::IsUnimplemented(status)) return status;
-  KW_MIGRATE_LET(accounts, ListAccounts(cluster));
+  KW_ASSIGN_OR_RETURN(const auto accounts, ListAccounts(cluster));
   std::string text = "listed";
   for (const auto& [name, user] : accounts.users) absl::StrAppend(&text, "\n", name, ":", Joined(user.roles));
   for (const auto& [name, permissions] : accounts.roles) {
@@ -177,13 +177,13 @@ int64_t ChecksumAccounts(const Accounts& accounts) {
 // Returns a checksum that needs no snapshot, and that changes whenever the accounts do. Adding one of the migration's own
 // roles leaves it alone. On etcd 3.4, it misses a change of a password.
 absl::StatusOr<int64_t> ChecksumAuthVersion(Cluster* cluster) {
-  KW_MIGRATE_LET(auth, ReadAuthStatus(cluster));
+  KW_ASSIGN_OR_RETURN(const auto auth, ReadAuthStatus(cluster));
   if (!auth.has_header()) {
-    KW_MIGRATE_LET(accounts, ListAccounts(cluster));
+    KW_ASSIGN_OR_RETURN(const auto accounts, ListAccounts(cluster));
     return ChecksumAccounts(accounts);
   }
   etcdserverpb::AuthRoleListResponse list;
-  KW_MIGRATE_TRY(cluster->Call(kRoleList, {}, &list));
+  KW_RETURN_IF_ERROR(cluster->Call(kRoleList, {}, &list));
   const int64_t own_roles = std::ranges::count_if(
       list.roles(), [](const std::string& name) { return name.starts_with(migration::kRolePrefix); });
   const std::string text = absl::StrCat(static_cast<int64_t>(auth.authrevision()) - own_roles,
@@ -323,10 +323,10 @@ Accounts DropPasswords(Accounts accounts) {
 }  // namespace
 
 absl::StatusOr<std::vector<std::string>> CompareUsers(Cluster* primary, Cluster* copy) {
-  KW_MIGRATE_LET(wanted, ListAccounts(primary));
-  KW_MIGRATE_LET(current, ListAccounts(copy));
-  KW_MIGRATE_LET(primary_auth, ReadAuthStatus(primary));
-  KW_MIGRATE_LET(copy_auth, ReadAuthStatus(copy));
+  KW_ASSIGN_OR_RETURN(const auto wanted, ListAccounts(primary));
+  KW_ASSIGN_OR_RETURN(const auto current, ListAccounts(copy));
+  KW_ASSIGN_OR_RETURN(const auto primary_auth, ReadAuthStatus(primary));
+  KW_ASSIGN_OR_RETURN(const auto copy_auth, ReadAuthStatus(copy));
   std::vector<std::string> names = NameDifferences(wanted, current);
   if (primary_auth.has_header() && copy_auth.has_header() && primary_auth.enabled() != copy_auth.enabled()) {
     names.emplace_back("whether authentication is enabled");
@@ -335,19 +335,19 @@ absl::StatusOr<std::vector<std::string>> CompareUsers(Cluster* primary, Cluster*
 }
 
 absl::Status CheckFencedUsers(Cluster* primary, Cluster* copy) {
-  KW_MIGRATE_LET(record, primary->ReadNote(NoteKind::kFencedUsers));
+  KW_ASSIGN_OR_RETURN(const auto record, primary->ReadNote(NoteKind::kFencedUsers));
   if (!record) {
-    KW_MIGRATE_LET(names, CompareUsers(primary, copy));
+    KW_ASSIGN_OR_RETURN(const auto names, CompareUsers(primary, copy));
     if (names.empty()) return absl::OkStatus();
     return absl::UnknownError(absl::StrCat("The clusters differ in: ", Joined(names, ", "),
                                            ". No record shows whether that was changed on ", primary->name(),
                                            ", or behind the fence of ", copy->name()));
   }
-  KW_MIGRATE_LET(version, ChecksumAuthVersion(copy));
+  KW_ASSIGN_OR_RETURN(const auto version, ChecksumAuthVersion(copy));
   if (version == record->extra) return absl::OkStatus();
-  KW_MIGRATE_LET(current, ReadAccounts(copy));
+  KW_ASSIGN_OR_RETURN(const auto current, ReadAccounts(copy));
   if (ChecksumAccounts(current) == record->value) return absl::OkStatus();
-  KW_MIGRATE_LET(serving, ReadAccounts(primary));
+  KW_ASSIGN_OR_RETURN(const auto serving, ReadAccounts(primary));
   const std::vector<std::string> names = NameDifferences(serving, current);
   if (names.empty()) return absl::OkStatus();
   const bool have_both_changed = ChecksumAccounts(serving) != record->value;
@@ -359,14 +359,14 @@ absl::Status CheckFencedUsers(Cluster* primary, Cluster* copy) {
 }
 
 absl::StatusOr<int64_t> ReadAuthStamp(Cluster* cluster) {
-  KW_MIGRATE_LET(auth, ReadAuthStatus(cluster));
+  KW_ASSIGN_OR_RETURN(const auto auth, ReadAuthStatus(cluster));
   // Enabling authentication does not advance the auth revision.
   return static_cast<int64_t>(2 * auth.authrevision()) + (auth.enabled() ? 2 : 1);
 }
 
 absl::Status UserSync::Run() {
-  KW_MIGRATE_LET(primary_version, ReadAuthVersion(primary_));
-  KW_MIGRATE_LET(copy_version, ReadAuthVersion(copy_));
+  KW_ASSIGN_OR_RETURN(const auto primary_version, ReadAuthVersion(primary_));
+  KW_ASSIGN_OR_RETURN(const auto copy_version, ReadAuthVersion(copy_));
   if (primary_version == primary_version_ && copy_version == copy_version_) return result_;
   primary_version_.clear();
   copy_version_ = copy_version;
@@ -383,20 +383,20 @@ absl::Status UserSync::Synchronize() {
     return options_.skips_passwords ? NameDifferences(DropPasswords(a), DropPasswords(b))
                                     : NameDifferences(a, b);
   };
-  KW_MIGRATE_LET(version, ChecksumAuthVersion(primary_));
-  KW_MIGRATE_LET(wanted, ReadAccounts(primary_));
+  KW_ASSIGN_OR_RETURN(const auto version, ChecksumAuthVersion(primary_));
+  KW_ASSIGN_OR_RETURN(const auto wanted, ReadAccounts(primary_));
   checksums_ = {ChecksumAccounts(wanted), version};
-  KW_MIGRATE_LET(current, ReadAccounts(copy_));
+  KW_ASSIGN_OR_RETURN(const auto current, ReadAccounts(copy_));
   if (find_differences(wanted, current).empty()) return absl::OkStatus();
-  KW_MIGRATE_LET(server, copy_->Describe());
-  KW_MIGRATE_LET(is_copy, copy_->IsCopy());
+  KW_ASSIGN_OR_RETURN(const auto server, copy_->Describe());
+  KW_ASSIGN_OR_RETURN(const auto is_copy, copy_->IsCopy());
   if (options_.needs_copy_mark && !is_copy)
     return absl::CancelledError(copy_->name() + " is no longer a copy");
   const bool writes_passwords = server.AcceptsPasswordHashes() && !options_.skips_passwords;
-  KW_MIGRATE_TRY(AccountWriter(copy_, wanted, current, writes_passwords).Run(&change_count_));
-  KW_MIGRATE_LET(written_version, ReadAuthVersion(copy_));
+  KW_RETURN_IF_ERROR(AccountWriter(copy_, wanted, current, writes_passwords).Run(&change_count_));
+  KW_ASSIGN_OR_RETURN(const auto written_version, ReadAuthVersion(copy_));
   copy_version_ = written_version;
-  KW_MIGRATE_LET(written, ReadAccounts(copy_));
+  KW_ASSIGN_OR_RETURN(const auto written, ReadAccounts(copy_));
   const std::vector<std::string> differences = find_differences(wanted, written);
   if (differences.empty()) return absl::OkStatus();
   std::string message = absl::StrCat("after the users and roles were copied, ", copy_->name(),

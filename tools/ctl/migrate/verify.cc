@@ -30,7 +30,7 @@ absl::StatusOr<etcdserverpb::HashKVResponse> ReadHash(Cluster* cluster, int64_t 
   etcdserverpb::HashKVRequest request;
   etcdserverpb::HashKVResponse response;
   request.set_revision(revision);
-  KW_MIGRATE_TRY(cluster->Explain(cluster->client().CallPatiently(kHashKV, request, &response)));
+  KW_RETURN_IF_ERROR(cluster->Explain(cluster->client().CallPatiently(kHashKV, request, &response)));
   return response;
 }
 
@@ -49,7 +49,7 @@ class Comparison {
       status = CompareChanges(verified_revision + 1);
     if (absl::IsOutOfRange(status)) status = CompareEverything();
     if (copy_revision_ == revision_ || !(status.ok() || absl::IsOutOfRange(status))) return status;
-    KW_MIGRATE_LET(is_fenced, primary_->IsFenced());
+    KW_ASSIGN_OR_RETURN(const auto is_fenced, primary_->IsFenced());
     return is_fenced && status.ok() ? status : ReportWritesFrom(revision_ + 1);
   }
 
@@ -60,8 +60,8 @@ class Comparison {
     RevisionStream originals(primary_, first);
     RevisionStream copies(copy_, first);
     for (int64_t number = first; number <= revision_; ++number) {
-      KW_MIGRATE_LET(original, originals.Next());
-      KW_MIGRATE_LET(copied, copies.Next());
+      KW_ASSIGN_OR_RETURN(const auto original, originals.Next());
+      KW_ASSIGN_OR_RETURN(const auto copied, copies.Next());
       if (!IsSameRevision(original, copied)) return ReportWritesFrom(number);
     }
     return absl::OkStatus();
@@ -70,7 +70,7 @@ class Comparison {
   // A hash covers every key and its history. Returns nothing if the hashes cannot tell.
   absl::StatusOr<std::optional<bool>> CompareHashes() {
     // etcd applies no write while it computes a hash, but it does while it serves a range.
-    KW_MIGRATE_LET(server, primary_->Describe());
+    KW_ASSIGN_OR_RETURN(const auto server, primary_->Describe());
     if (!server.is_keyway && server.size_bytes > kHashedEtcdBytesMax) return std::optional<bool>();
     auto pending = std::async(std::launch::async, ReadHash, primary_, revision_);
     const auto copied = ReadHash(copy_, revision_);
@@ -85,13 +85,13 @@ class Comparison {
   }
 
   absl::Status CompareEverything() {
-    KW_MIGRATE_LET(hashes_match, CompareHashes());
+    KW_ASSIGN_OR_RETURN(const auto hashes_match, CompareHashes());
     if (hashes_match.value_or(false)) return absl::OkStatus();
-    KW_MIGRATE_LET(differences, ListDifferingKeys());
+    KW_ASSIGN_OR_RETURN(const auto differences, ListDifferingKeys());
     if (differences.empty() && !hashes_match.has_value()) return absl::OkStatus();
     // The history that both still have names the foreign writes, even those that were overwritten since.
-    KW_MIGRATE_LET(oldest, primary_->FindOldestRevision(1, revision_));
-    KW_MIGRATE_LET(shared, copy_->FindOldestRevision(oldest, revision_));
+    KW_ASSIGN_OR_RETURN(const auto oldest, primary_->FindOldestRevision(1, revision_));
+    KW_ASSIGN_OR_RETURN(const auto shared, copy_->FindOldestRevision(oldest, revision_));
     const absl::Status changes = CompareChanges(shared + 1);
     if (differences.empty() || absl::IsDataLoss(changes)) return changes;
     return Report(absl::StrCat("These keys differ at revision ", revision_, ":", differences));
@@ -105,8 +105,8 @@ class Comparison {
     std::string lines;
     for (size_t count = 0; count < kForeignLinesMax;) {
       // An empty key is one that has been handled, or the end.
-      if (original.key().empty()) KW_MIGRATE_TRY(primary_->Explain(originals.ReadNext(&original).code));
-      if (copied.key().empty()) KW_MIGRATE_TRY(copy_->Explain(copies.ReadNext(&copied).code));
+      if (original.key().empty()) KW_RETURN_IF_ERROR(primary_->Explain(originals.ReadNext(&original).code));
+      if (copied.key().empty()) KW_RETURN_IF_ERROR(copy_->Explain(copies.ReadNext(&copied).code));
       if (original.key().empty() && copied.key().empty()) return lines;
       const bool is_paired = original.key() == copied.key();
       const bool is_missing =
@@ -162,16 +162,16 @@ class Comparison {
 };
 
 absl::Status FindForeignWrites(Cluster* primary, Cluster* copy, bool compares_every_key) {
-  KW_MIGRATE_LET(divergence, copy->ReadNote(NoteKind::kDiverged));
-  KW_MIGRATE_LET(copy_revision, copy->ReadRevision());
-  KW_MIGRATE_LET(primary_revision, primary->ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto divergence, copy->ReadNote(NoteKind::kDiverged));
+  KW_ASSIGN_OR_RETURN(const auto copy_revision, copy->ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto primary_revision, primary->ReadRevision());
   // A start below either cluster's compaction would turn this into a comparison of every key.
   const int64_t shared = std::min(primary_revision, copy_revision);
-  KW_MIGRATE_LET(oldest,
-                 primary->FindOldestRevision(std::max<int64_t>(shared - kRecentRevisions, 1), shared));
-  KW_MIGRATE_LET(recent, copy->FindOldestRevision(oldest, shared));
+  KW_ASSIGN_OR_RETURN(const auto oldest,
+                      primary->FindOldestRevision(std::max<int64_t>(shared - kRecentRevisions, 1), shared));
+  KW_ASSIGN_OR_RETURN(const auto recent, copy->FindOldestRevision(oldest, shared));
   const int64_t start = compares_every_key ? 0 : divergence ? divergence->value : recent;
-  KW_MIGRATE_LET(revision, VerifyCopy(primary, copy, start));
+  KW_ASSIGN_OR_RETURN(const auto revision, VerifyCopy(primary, copy, start));
   return CheckNotOvertaken(primary, copy, revision);
 }
 
@@ -179,8 +179,8 @@ absl::Status FindForeignWrites(Cluster* primary, Cluster* copy, bool compares_ev
 
 absl::StatusOr<int64_t> VerifyCopy(Cluster* primary, Cluster* copy, int64_t verified_revision) {
   // In this order, only a foreign write can put the copy ahead.
-  KW_MIGRATE_LET(copy_revision, copy->ReadRevision());
-  KW_MIGRATE_LET(primary_revision, primary->ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto copy_revision, copy->ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto primary_revision, primary->ReadRevision());
   // A primary that was restored from a backup can be behind a copy that has not changed.
   if (copy_revision == verified_revision && copy_revision <= primary_revision) return copy_revision;
   Comparison comparison(primary, copy, primary_revision, copy_revision);
@@ -188,7 +188,7 @@ absl::StatusOr<int64_t> VerifyCopy(Cluster* primary, Cluster* copy, int64_t veri
   if (status.ok()) return comparison.revision();
   if (!absl::IsOutOfRange(status)) return status;
   // A copy that has moved on was only compacted during the comparison.
-  KW_MIGRATE_LET(later_revision, copy->ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto later_revision, copy->ReadRevision());
   if (later_revision > copy_revision) return absl::UnavailableError(status.message());
   return ExplainOvertakenCopy(primary, copy, copy_revision);
 }
@@ -203,7 +203,7 @@ absl::Status CheckSingleWriter(Clusters* clusters, const Observation& seen, bool
   if (absl::IsOutOfRange(status) && !situation.has_copy()) status = absl::OkStatus();
   const Marks& marks = *seen.marks[situation.copy()];
   if (!was_closed || marks.is_fenced) return status;
-  KW_MIGRATE_LET(server, copy->Describe());
+  KW_ASSIGN_OR_RETURN(const auto server, copy->Describe());
   if (marks.is_copy && server.is_keyway) return status;
   return absl::DataLossError(absl::StrCat(
       "Both clusters accept writes. Stop ", copy->name(), ", or fence it with `keywayctl migrate ",
@@ -211,7 +211,7 @@ absl::Status CheckSingleWriter(Clusters* clusters, const Observation& seen, bool
 }
 
 absl::Status CheckNotOvertaken(Cluster* primary, Cluster* copy, int64_t revision) {
-  KW_MIGRATE_LET(readable, primary->FindOldestRevision(revision, revision + 2));
+  KW_ASSIGN_OR_RETURN(const auto readable, primary->FindOldestRevision(revision, revision + 2));
   return readable > revision + 1 ? ExplainOvertakenCopy(primary, copy, revision) : absl::OkStatus();
 }
 
