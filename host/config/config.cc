@@ -78,7 +78,7 @@ constexpr kw_config_field kRaftFields[] = {
 };
 constexpr kw_config_field kLimitsFields[] = {
     {"request_bytes_max", "bytes(1KiB..32MiB)", "1.5MiB",
-     "Maximum size of a write request. Requests above 3MiB need cluster version 6."},
+     "Maximum size of a write request."},
     {"txn_ops_max", "int(1..1000000)", "128", "Maximum number of operations in a transaction."},
     {"quota_bytes", "bytes(0..1024TiB)", "2GiB",
      "Store size that raises the NOSPACE alarm. 0 disables the quota."},

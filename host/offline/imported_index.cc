@@ -15,7 +15,7 @@ ImportedIndex::ImportedIndex(Self* self, Engine* engine, const Membership& membe
     : self_(self),
       engine_(engine),
       is_enabled_(self->config.index_checkpoint_after != 0 && !engine->is_volatile() &&
-                  members.IsActive(kFeatureIndexCheckpoints)) {
+                  members.HasPassed(ReplayGate::kIndexCheckpoints)) {
   state_.members = members;
 }
 

@@ -85,10 +85,10 @@ bool OfflineRecovery::PlanNewCluster(const std::vector<std::string>& peer_urls, 
   return true;
 }
 
-// Below cluster version 6, the new cluster ID or lineage is the only record, because an older release may follow.
+// Below cluster version 6, the state has no history record, and the new cluster ID or lineage stands for the fork.
 void OfflineRecovery::RecordFork(ForkKind kind) {
   const Membership& members = parts_.state->members;
-  if (!members.IsActive(kFeatureHistoryRecord)) return;
+  if (!members.HasPassed(ReplayGate::kHistoryRecord)) return;
   const uint64_t epoch = raft::EpochOf(plan_.term);
   const Fork fork = {.id = parts_.self->public_random() | 1,
                      .derived_id = DeriveHistoryId(members.cluster_id(), members.lineage(), epoch),
@@ -140,7 +140,7 @@ bool OfflineRecovery::PlanForcedCluster(std::string* error) {
   plan_.cluster_id = plan_.old_cluster_id;
   plan_.member_id = plan_.old_member_id;
   if (own->is_learner) KW_CHECK(membership.Apply({.kind = ChangeKind::kPromote, .member = *own}).ok());
-  if (!membership.IsActive(kFeatureHistoryRecord)) forced_from_ = membership.lineage();
+  if (!membership.HasPassed(ReplayGate::kHistoryRecord)) forced_from_ = membership.lineage();
   membership.ForgetOthers(plan_.member_id, parts_.self->random());
   RecordFork(ForkKind::kForced);
   return true;
@@ -422,7 +422,7 @@ bool OfflineRecovery::Commit(const StorePlugin& target, std::string* error) {
     if (!CopyIntactRecords(&writer, error)) return false;
   } else if (meta_.is_format1) {
     if (!MigrateFormat1(target, stored_, meta_.migration_cursor, kStoreBatchOps, write, error)) return false;
-  } else if (stored_.cluster_version >= kFeatureIndexCheckpoints.cluster_version) {
+  } else if (HasPassed(stored_.cluster_version, ReplayGate::kIndexCheckpoints)) {
     // The recovery makes the checkpoint stale. A batch of its own lets the engine get rid of damaged blocks in it.
     StoreBatch checkpoint;
     checkpoint.Clear(kTableIndex);

@@ -164,7 +164,8 @@ bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
     *error = ExplainTooNew("the backup", cluster_version_, self_->supported_version);
     return false;
   }
-  // Release 0.1 ignores the version in a backup. A member that it restores must not get the same cluster id.
+  // Members restore separately, perhaps with different releases. The version and the IDs therefore follow from the backup
+  // alone, and the cluster raises the version through its log.
   if (cluster_version_ > kClusterVersionOldest) name_ += "\n" + std::to_string(cluster_version_);
   const bool is_named = members_.Bootstrap(config.initial_members, config.cluster_token + "\n" + name_).ok();
   const auto& incarnations = config.policy.start.restore_incarnations;
@@ -243,7 +244,7 @@ bool StateImport::TakeRule(Reader* reader) {
   const kw_rule rule = {.kind = static_cast<uint32_t>(reader->Varint()),
                         .name = ToSlice(reader->Bytes()),
                         .value = ToSlice(reader->Bytes())};
-  if (!reader->ok() || !IsValidRule(rule) || !members_.IsActive(kFeatureClusterSettings)) return false;
+  if (!reader->ok() || !IsValidRule(rule) || !members_.HasPassed(ReplayGate::kClusterSettings)) return false;
   if (rules_.Find(rule).has_value() || !rules_.Set(rule).ok()) return false;
   if (rule.kind == KW_RULE_HISTORY && ToView(rule.name) == kHistoryRuleName) {
     parent_ = DecodeHistory(ToView(rule.value));
@@ -330,7 +331,7 @@ void StateImport::Put(Table table, uint64_t id, std::string_view value) {
 bool StateImport::Finish(std::string* error) {
   // A leader gives them a key for their tokens: OwnProposals::GiveTokenKey().
   if (users_.last_id != 0) Put(kTableUsers, 0, auth::Encode(users_));
-  if (members_.IsActive(kFeatureHistoryRecord)) {
+  if (members_.HasPassed(ReplayGate::kHistoryRecord)) {
     // Members that restore separately must write the same record, so its ID is provisional.
     const uint64_t id = DeriveHistoryId(members_.cluster_id(), 0, 0);
     Fork fork = {.id = id,

@@ -108,7 +108,7 @@ TEST_F(StateImportTest, AllMembersBeginWithTheSame) {
 
 TEST_F(StateImportTest, AllMembersRecordTheSameForkOfTheBackupsHistory) {
   std::string head = Head("b", 1009, 1009);
-  for (const uint64_t number : {uint64_t{kFeatureHistoryRecord.cluster_version}, uint64_t{9}}) PutVarint(&head, number);
+  for (const uint64_t number : {uint64_t{std::to_underlying(ReplayGate::kHistoryRecord)}, uint64_t{9}}) PutVarint(&head, number);
   std::string rule = Item('c', {KW_RULE_HISTORY}, kHistoryRuleName);
   PutBytes(&rule, EncodeHistory({{.id = 7, .kind = ForkKind::kBootstrap}}));
   const std::unique_ptr<TestMember> members[] = {New("a"), New("b")};
@@ -324,7 +324,7 @@ TEST_F(ImportedIndexTest, TheFirstStartReadsNoRecordAndGetsTheStateOfAScan) {
 
 TEST_F(ImportedIndexTest, ASmallStoreAndAnOldClusterVersionGetNoCheckpoint) {
   EXPECT_TRUE(Restore(10 * kLastRevision, 0)->store.tables[kTableIndex].empty());
-  EXPECT_TRUE(Restore(100, 0, kFeatureIndexCheckpoints.cluster_version - 1)->store.tables[kTableIndex].empty());
+  EXPECT_TRUE(Restore(100, 0, std::to_underlying(ReplayGate::kIndexCheckpoints) - 1)->store.tables[kTableIndex].empty());
 }
 
 TEST_F(StateImportTest, RefusesWhatTheStateCouldNotHold) {

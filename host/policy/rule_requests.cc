@@ -101,10 +101,10 @@ void FinishReload(Answer answer, const ReloadResult& result) {
 }  // namespace
 
 const RuleRequests::Kind RuleRequests::kKinds[4] = {
-    {KW_RULE_SETTING, &kFeatureClusterSettings, &RuleRequests::ValidateSetting},
-    {KW_RULE_QUOTA, &kFeaturePrefixQuotas, &RuleRequests::ValidateQuota},
-    {KW_RULE_LIMIT, &kFeatureClientLimits, &RuleRequests::ValidateLimit},
-    {KW_RULE_CLOSED_PREFIX, &kFeatureClosedPrefixes, &RuleRequests::ValidateClosedPrefix},
+    {KW_RULE_SETTING, &RuleRequests::ValidateSetting},
+    {KW_RULE_QUOTA, &RuleRequests::ValidateQuota},
+    {KW_RULE_LIMIT, &RuleRequests::ValidateLimit},
+    {KW_RULE_CLOSED_PREFIX, &RuleRequests::ValidateClosedPrefix},
 };
 
 const RuleRequests::Kind* RuleRequests::FindKind(Answer* answer, uint32_t kind, bool is_setting_request) {
@@ -137,9 +137,6 @@ void RuleRequests::ChangeRule(Answer answer) {
   if (kernel_.is_partial() && !is_setting) return kernel_.RetryAfterSnapshot(std::move(answer));
   const Kind* const kind = FindKind(&answer, change.rule.kind, is_setting);
   if (kind == nullptr) return;
-  if (!kernel_.members().IsActive(*kind->feature)) {
-    return kernel_.RefuseInactive(*kind->feature, std::move(answer));
-  }
   if (!IsValidRule(change.rule)) {
     return answer.Fail(Failure(is_setting ? KW_DETAIL_BAD_SETTING : KW_DETAIL_BAD_RULE),
                        absl::StrCat(is_setting ? "a setting" : "a rule", " needs a name of 1 to ",
@@ -172,9 +169,6 @@ void RuleRequests::ValidateLimit(Answer answer, const RuleChange& change) {
   const std::string_view name = ToView(change.rule.name);
   const std::optional<limits::Rule> rule = limits::DecodeRule(name, ToView(change.rule.value));
   if (change.is_removal || !rule.has_value()) return kernel_.ProposeRuleChange(std::move(answer));
-  if (rule->is_blocking && !kernel_.members().IsActive(kFeatureClientBlocks)) {
-    return kernel_.RefuseInactive(kFeatureClientBlocks, std::move(answer));
-  }
   std::optional<limits::Rule> old;
   if (const std::optional<kw_rule> stored = kernel_.rules().Find(change.rule); stored.has_value()) {
     old = limits::DecodeRule(name, ToView(stored->value));
@@ -254,10 +248,6 @@ void RuleRequests::ProposeSetting(Answer answer, const std::string& error) {
     next[stored_name] = value = maybe_settings_->BindSetting(name, std::string(ToView(change.rule.value)));
   }
   const LiveOptions after = maybe_settings_->PreviewOptions(next);
-  if (!change.is_removal && name == "limits.request_bytes_max" &&
-      after.request_bytes_max > kRequestBytesBase && !kernel_.members().IsActive(kFeatureLargeRequests)) {
-    return kernel_.RefuseInactive(kFeatureLargeRequests, std::move(answer));
-  }
   if (value.size() > KW_RULE_VALUE_BYTES_MAX) {
     return answer.Fail(Failure(KW_DETAIL_BAD_SETTING),
                        absl::StrCat("the value is too long: shorten it by ",

@@ -34,7 +34,6 @@ class RuleRequests {
  private:
   struct Kind {
     uint32_t kind;
-    const Feature* feature;  // Changes are refused until it is active.
     // Fails or proposes a change that has passed the checks that all kinds share.
     void (RuleRequests::*validate)(Answer answer, const RuleChange& change);
   };

@@ -14,7 +14,6 @@
 #include "kernel/base/caller.h"
 #include "kernel/state/key_prefix.h"
 #include "keyway/admission.hpp"
-#include "keyway/features.h"
 #include "keyway/member_queries.h"
 #include "limits/rule.h"
 
@@ -120,8 +119,7 @@ void MemberReports::SendQuery(uint64_t member, uint64_t id, const kw_caller& cal
 }
 
 void MemberReports::AskWhetherPartial(uint64_t member) const {
-  if (parts_.kernel->members().IsActive(kFeatureMemberReports))
-    SendQuery(member, kPartialQueryId, {.kind = KW_CALLER_INTERNAL}, false, kPartialQuery);
+  SendQuery(member, kPartialQueryId, {.kind = KW_CALLER_INTERNAL}, false, kPartialQuery);
 }
 
 void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is_local, uint64_t spared) {
@@ -139,10 +137,9 @@ void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is
   const CoreConfig& config = kernel.config();
   query.deadline_ms = kernel.now_ms() + std::clamp<uint64_t>(uint64_t{config.election_ticks} * config.tick_ms,
                                                              kReportWaitMsMin, kReportWaitMsMax);
-  query.asks_peers = !is_local && kernel.members().IsActive(kFeatureMemberReports);
   query.reports[own_id];
   for (const auto& [member_id, member] : kernel.members().members()) {
-    if (member_id == own_id || !query.asks_peers) continue;
+    if (member_id == own_id || is_local) continue;
     query.reports[member_id];
     SendQuery(member_id, id, caller, is_admin, prefixes);
   }
@@ -152,16 +149,14 @@ void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is
 
 void MemberReports::OnQuery(uint64_t from, Reader* reader) {
   const uint64_t id = reader->Fixed64();
-  bool is_for_admin = reader->Byte() != 0;
+  const bool asks_admin_view = reader->Byte() != 0;
   const std::string_view prefixes = reader->Bytes();
   if (!reader->ok() || prefixes.size() > kReportPrefixBytesMax) return;
-  if (!reader->empty()) {
-    uint8_t version = 0;
-    kw_caller caller = {};
-    const Rights rights = ReadCaller(reader, &version, &caller) ? FindRights(caller) : Rights::kNone;
-    if (rights == Rights::kNone) return;
-    is_for_admin = is_for_admin && rights == Rights::kAdminView;
-  }
+  uint8_t version = 0;
+  kw_caller caller = {};
+  const Rights rights = ReadCaller(reader, &version, &caller) ? FindRights(caller) : Rights::kNone;
+  if (rights == Rights::kNone) return;
+  const bool is_for_admin = asks_admin_view && rights == Rights::kAdminView;
   AnswerQuery(is_for_admin, prefixes, 0, [this, from, id](const std::string& report) {
     std::string body;
     PutFixed64(&body, id);
@@ -276,9 +271,7 @@ void MemberReports::Finish(Query* query) const {
   auto* const reports = reply->arena.NewArray<kw_member_report>(reply->member_count);
   for (size_t i = 0; i < reply->member_count; ++i) {
     const auto found = query->reports.find(reply->members[i].id);
-    if (found == query->reports.end() && !query->asks_peers) {
-      reports[i].state = KW_REPORT_NOT_ASKED;
-    } else if (found == query->reports.end() || found->second.empty()) {
+    if (found == query->reports.end() || found->second.empty()) {
       reports[i].state = KW_REPORT_TIMED_OUT;
     } else {
       reports[i].json = reply->arena.CopyOf(found->second);

@@ -8,14 +8,11 @@
 //                  the caller, as in kernel/base/caller.h
 //   kReportAnswer: u64 query id | bytes report, which only API plugins interpret
 //
-// Releases before 0.8 neither send nor read the caller, so the sender asks for the administrator's view only if it grants it.
-//
-// KW_REQ_REVISION_TIMES travels in the same frames, and the TimeKeeper interprets it. An older member answers it with an
-// ordinary report, which is ignored.
+// KW_REQ_REVISION_TIMES travels in the same frames, and the TimeKeeper interprets it.
 //
 // So do the queries of the recorder plugin, and KW_REQ_CLOSE_CONNECTIONS.
 //
-// Both frames are sent only while the feature "member-reports" is active. The class belongs to the core thread.
+// The class belongs to the core thread.
 #pragma once
 
 #include <cstdint>
@@ -70,7 +67,6 @@ class MemberReports {
   struct Query {
     Answer answer;
     uint64_t deadline_ms = 0;
-    bool asks_peers = false;
     std::map<uint64_t, std::string> reports;  // By member. A report is empty until it arrives.
   };
 

@@ -98,10 +98,6 @@ void Kernel::ProposeRuleChange(Answer answer, std::string value, std::string nam
   service_->proposals.Add(std::move(answer), {.change = std::move(value), .rule_name = std::move(name)});
 }
 
-void Kernel::RefuseInactive(const Feature& feature, Answer answer) {
-  service_->upgrade.RefuseInactive(feature, std::move(answer));
-}
-
 void Kernel::RetryAfterSnapshot(Answer answer) { service_->reads.AddHeld(std::move(answer)); }
 void Kernel::ScheduleRead(std::shared_ptr<ReadTask> task) { service_->reads.Continue(std::move(task)); }
 void Kernel::ReadmitWatches() { service_->watches.hub().BeginAsking(); }

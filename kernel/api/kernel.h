@@ -29,8 +29,6 @@ class Kernel : public KernelView {
   // Proposes a request that changes a rule, and responds when it is applied. A `value` or a `name` replaces the
   // requested one.
   void ProposeRuleChange(Answer answer, std::string value = "", std::string name = "");
-  // Fails the request, and explains that `feature` needs a newer cluster version.
-  void RefuseInactive(const Feature& feature, Answer answer);
   // Starts the request again when the state is no longer partial.
   void RetryAfterSnapshot(Answer answer);
   // Runs `task`, which holds an Answer, in bounded steps among the other reads.

@@ -23,7 +23,7 @@ class Service;
 
 struct PeerStatus {
   bool is_impaired = false;
-  std::optional<uint64_t> slowness;  // The peer's Kernel::ReportSlowness(). Older releases report none.
+  std::optional<uint64_t> slowness;  // The peer's Kernel::ReportSlowness(). It is absent until then.
   bool is_in_contact = false;
   bool is_damaged = false;
 };

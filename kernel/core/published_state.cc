@@ -112,15 +112,11 @@ void PublishedState::UpdateLeader() {
 
 void PublishedState::StartServing() {
   Store<uint64_t>(&state_.serving, 1);
-  if (!parts_.self->config.policy.is_read_replica || state_.is_read_replica != 0) return;
+  if (!parts_.self->config.policy.is_read_replica || !parts_.raft->IsVoter()) return;
   // A switchover promotes read replicas on purpose.
-  if (parts_.raft->IsVoter() && !parts_.self->config.policy.site.empty()) return;
+  if (!parts_.self->config.policy.site.empty()) return;
   Log(parts_.self->logger, KW_LOG_WARN, "read_replica_inactive",
-      {{"reason",
-        parts_.raft->IsVoter()
-            ? "[cluster] read_replica has no effect on a voter. Remove the member, and add it as a learner"
-            : "this member is an ordinary learner until the upgrade is finalized, and autopilot may "
-              "promote it. Run `keywayctl cluster finalize`"}});
+      {{"reason", "[cluster] read_replica has no effect on a voter. Remove the member, and add it as a learner"}});
 }
 
 // A node that joined automatically is a learner only briefly. While it is not serving, its clients try another member
@@ -138,6 +134,7 @@ void PublishedState::UpdateServing() {
   const raft::Raft& raft = *parts_.raft;
   if (confirmed_ != 0) {
     if (parts_.self->awaits_auth) return RefuseStartWithoutAuth(parts_.self);
+    if (parts_.self->IsBelowFloor(parts_.state->members)) return;
     // As in etcd, the wait for the publication has no limit. Until then, the leader does not count a new member as started.
     const Member* const own = parts_.state->members.Find(raft.id());
     if (!IsPublished() || !IsListedAsConfigured(*own, parts_.self->config)) {

@@ -2,12 +2,11 @@
 //
 // Bytes of members and changes: a version byte (1), then varints and length-prefixed strings.
 //   member:  1 | id | name | peer urls (count, each) | client urls | role | incarnation | placement
-//   placement: site | u32 leader priority | u8 is standby. It is absent if all three have their defaults, as they do
-//            until kFeatureSites is active.
-//   role:    0 voter, 1 learner, or 2 read replica once kFeatureReadReplicas is active
+//   placement: site | u32 leader priority | u8 is standby. It is absent if all three have their defaults.
+//   role:    0 voter, 1 learner, or 2 read replica
 //   change:  1 | kind | member without its version byte
 //   cluster: 1 | cluster id | removed ids (count, each)
-//        or: 2 | cluster version | cluster id | removed ids, once kFeatureVersionedState is active
+//        or: 2 | cluster version | cluster id | removed ids, from cluster version 2 on
 // Written by one engine or log write each, so a torn one is the engine's or the log's to detect.
 #include "kernel/base/coding.h"
 #include "kernel/member/membership.h"
@@ -112,7 +111,7 @@ bool DecodeMember(std::string_view bytes, Member* member) {
 
 std::string Membership::EncodeCluster() const {
   std::string out;
-  const bool is_versioned = IsActive(kFeatureVersionedState);
+  const bool is_versioned = HasPassed(ReplayGate::kVersionedState);
   out.push_back(static_cast<char>(is_versioned ? kWithClusterVersion : kVersion));
   if (is_versioned) PutFixed32(&out, version_);
   PutFixed64(&out, cluster_id_);

@@ -179,13 +179,12 @@ Outcome Membership::Check(const MemberChange& change) const {
   raft::Configuration configuration = Configuration();
   switch (change.kind) {
     case ChangeKind::kAddLearner:
-      // Earlier releases refuse a second learner when they apply the change.
-      return CheckLearnerLimit(change, IsActive(kFeatureReadReplicas) ? kLearnersMax : 1);
+      return CheckLearnerLimit(change, HasPassed(ReplayGate::kReadReplicas) ? kLearnersMax : 1);
     case ChangeKind::kAdmit:
-      if (!IsActive(kFeatureAutoJoin)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
+      if (!HasPassed(ReplayGate::kAutoJoin)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
       return FindByName(given.name) == nullptr ? Outcome{} : Failure(KW_DETAIL_MEMBER_EXISTS);
     case ChangeKind::kDemote:
-      if (!IsActive(kFeatureSites)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
+      if (!HasPassed(ReplayGate::kSites)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
       [[fallthrough]];
     case ChangeKind::kRemove:
       if (!known->is_learner && configuration.voters.size() == 1) {
@@ -294,8 +293,8 @@ Outcome Membership::Apply(const MemberChange& change) {
       member.client_urls = given.client_urls;
       std::sort(member.client_urls.begin(), member.client_urls.end());
       member.incarnation = given.incarnation;
-      member.is_read_replica = given.is_read_replica && member.is_learner && IsActive(kFeatureReadReplicas);
-      if (IsActive(kFeatureSites)) member.leader_priority = given.leader_priority;
+      member.is_read_replica = given.is_read_replica && member.is_learner && HasPassed(ReplayGate::kReadReplicas);
+      if (HasPassed(ReplayGate::kSites)) member.leader_priority = given.leader_priority;
       SetSite(&member, given.site);
       break;
     }
@@ -307,7 +306,7 @@ Outcome Membership::Apply(const MemberChange& change) {
 // A learner's role is decided when a site name changes, and is then stored. If it followed from the voters at all
 // times, members would stop serving or be promoted in the middle of a switchover.
 void Membership::SetSite(Member* member, const std::string& site) {
-  if (!IsActive(kFeatureSites) || std::exchange(member->site, site) == site) return;
+  if (!HasPassed(ReplayGate::kSites) || std::exchange(member->site, site) == site) return;
   const std::string primary = PrimarySite();
   for (auto& [id, other] : members_) {
     // A voter's new name may change the primary site, which concerns every learner.

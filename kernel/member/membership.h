@@ -15,6 +15,7 @@
 #include "kernel/base/reply.h"
 #include "kernel/raft/types.h"
 #include "keyway/features.h"
+#include "keyway/replay_gates.h"
 
 namespace keyway {
 
@@ -29,7 +30,7 @@ struct Member {
   bool is_learner = false;
   uint64_t incarnation = 0;  // Random number of its data directory; 0: never started.
   bool is_read_replica = false;  // A permanent learner that serves clients. The member publishes this itself.
-  // These three need kFeatureSites. The member publishes its site and its priority itself.
+  // The member publishes its site and its priority itself.
   std::string site;
   int32_t leader_priority = 0;
   // A learner that was demoted, or that joined outside the primary site. It is a read replica whatever it publishes.
@@ -49,10 +50,9 @@ enum class ChangeKind : uint8_t {
   kUpdateUrls = 5,  // id, peer_urls
   // id, name, client_urls, incarnation, is_read_replica, site, leader_priority: what a member says about itself.
   kPublish = 6,
-  // id, name, peer_urls, incarnation, is_read_replica, site: a learner that only this data directory can be. It needs
-  // kFeatureAutoJoin.
+  // id, name, peer_urls, incarnation, is_read_replica, site: a learner that only this data directory can be.
   kAdmit = 16,
-  kDemote = 17,  // id: a voter or learner becomes a standby. It needs kFeatureSites.
+  kDemote = 17,  // id: a voter or learner becomes a standby.
 };
 
 struct MemberChange {
@@ -118,6 +118,7 @@ class Membership {
   uint32_t version() const { return version_; }
   void RaiseVersion(uint32_t version) { version_ = std::max(version_, version); }
   bool IsActive(const Feature& feature) const { return version_ >= feature.cluster_version; }
+  bool HasPassed(ReplayGate gate) const { return keyway::HasPassed(version_, gate); }
 
   uint64_t cluster_id() const { return cluster_id_; }
   const Member* Find(uint64_t id) const;  // Null if unknown; valid until the next change.

@@ -265,7 +265,7 @@ TEST_F(SiteMembership, WaitsForTheClusterVersion) {
 }
 
 TEST_F(SiteMembership, ALearnerOutsideThePrimarySiteIsAStandbyInAnyOrderOfPublication) {
-  members_.RaiseVersion(kFeatureSites.cluster_version);
+  members_.RaiseVersion(std::to_underlying(ReplayGate::kSites));
   Join(1, "west");
   Join(2, "east");
   Join(3, "");
@@ -277,7 +277,7 @@ TEST_F(SiteMembership, ALearnerOutsideThePrimarySiteIsAStandbyInAnyOrderOfPublic
 }
 
 TEST_F(SiteMembership, RolesChangeOnlyByPromotionAndDemotionDuringASwitchover) {
-  members_.RaiseVersion(kFeatureSites.cluster_version);
+  members_.RaiseVersion(std::to_underlying(ReplayGate::kSites));
   Join(1, "west");
   Join(2, "west");
   EXPECT_EQ(Change(ChangeKind::kDemote, voter_).detail, KW_DETAIL_NOT_ENOUGH_STARTED_MEMBERS);
@@ -310,7 +310,7 @@ TEST(Membership, SecondLearnerAndReadReplicasWaitForTheClusterVersion) {
   ASSERT_TRUE(membership.Apply(publish).ok());
   EXPECT_TRUE(membership.Find(1)->MayBePromotedAutomatically());
 
-  membership.RaiseVersion(kFeatureReadReplicas.cluster_version);
+  membership.RaiseVersion(std::to_underlying(ReplayGate::kReadReplicas));
   EXPECT_EQ(membership.CheckLearnerLimit(second, 1).detail, KW_DETAIL_TOO_MANY_LEARNERS);
   EXPECT_TRUE(membership.CheckLearnerLimit(second, 2).ok());
   EXPECT_TRUE(membership.Apply(second).ok());

@@ -72,6 +72,12 @@ struct StartPolicy {
   bool refuses_clear_members = false;  // See Peers::RefusesClearText().
 };
 
+// The cluster versions of a release. The simulator passes other values to act as other releases.
+struct Release {
+  uint32_t floor_version = kClusterVersionFloor;
+  uint32_t supported_version = kClusterVersionNewest;
+};
+
 // How this member treats the others, and how the leader changes the membership and the cluster version.
 struct MemberPolicy {
   StartPolicy start;
@@ -82,8 +88,7 @@ struct MemberPolicy {
   bool strict_reconfig_check = true;
   // How long all members must support a newer cluster version before the leader finalizes it. 0 means manually.
   uint64_t finalize_after_ms = 86'400'000;
-  // The simulator passes other tables to act as other releases. An empty one is release 0.1.
-  std::span<const Feature> features = kFeatures;
+  Release release;
   uint64_t log_retention_bytes =
       0;                         // The disk budget of the log while a member is unreachable or lags; 0: none.
   size_t learners_max = 1;       // Read replicas count as learners.
@@ -91,14 +96,10 @@ struct MemberPolicy {
   std::string site;
   int32_t leader_priority = 0;
 
-  // A learner with a site name must not be promoted before the cluster can tell whether that site is primary.
-  bool WantsToStayLearner(const Membership& members) const {
-    return is_read_replica || (!site.empty() && !members.IsActive(kFeatureSites));
-  }
   // Returns whether `own_id`, the member that has this policy, is a read replica now.
   bool IsReadReplica(const Membership& members, uint64_t own_id) const {
     const Member* const own = members.Find(own_id);
-    if (own == nullptr || !own->is_learner || !members.IsActive(kFeatureReadReplicas)) return false;
+    if (own == nullptr || !own->is_learner) return false;
     // A learner that has not published its site yet may turn out to be a standby.
     return is_read_replica || own->is_standby || own->site != site;
   }

@@ -237,6 +237,9 @@ bool Recovery::Bootstrap(std::string* error) {
   self_->identity.member_id = own->id;
   if (!WriteIdentity(error)) return false;
 
+  // Several members write this entry without having met, so it must be the same in every release. Their first leader
+  // raises the version.
+  if (membership.members().size() == 1) membership.RaiseVersion(self_->config.policy.release.floor_version);
   out_.log = MakeBootstrapLog(membership);
   Log(self_->logger, KW_LOG_INFO, "cluster_bootstrapped",
       {{"cluster", HexId(self_->identity.cluster_id)},
@@ -332,7 +335,7 @@ bool Recovery::RestoreState(bool* is_ahead, std::string* error) {
 bool Recovery::ReadIndexCheckpoint(std::string* error) {
   using Status = FoundIndexCheckpoint::Status;
   const Applied& stored = out_.stored;
-  if (stored.cluster_version < kFeatureIndexCheckpoints.cluster_version) return true;
+  if (!HasPassed(stored.cluster_version, ReplayGate::kIndexCheckpoints)) return true;
   const bool is_enabled = self_->config.index_checkpoint_after != 0;
   FoundIndexCheckpoint& found = out_.index_checkpoint;
   if (!IndexCheckpointReader(engine_->store(), stored, state_).Read(is_enabled, &found, error)) {

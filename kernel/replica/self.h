@@ -46,8 +46,9 @@ class Self {
 
   bool has_volatile_store = false;  // It keeps nothing over a restart: docs/adr/0021.
 
-  const uint32_t supported_version =
-      NewestClusterVersion(config.policy.features);  // The newest cluster version.
+  const uint32_t supported_version = config.policy.release.supported_version;  // The newest cluster version.
+  // Returns whether the cluster version must rise before this member serves clients. See service/cluster/cluster_upgrade.h.
+  bool IsBelowFloor(const Membership& members) const { return members.version() < config.policy.release.floor_version; }
   // The supported version of the release that bootstrapped the cluster in this data directory, or restored it there.
   // It is 0 if the member joined a running cluster, or if release 0.1 created the directory.
   uint32_t bootstrapped_with = 0;

@@ -81,7 +81,7 @@ constexpr CommandRow kRows[] = {
     {.kind = ProposalKind::kClusterVersion, .touches = AskedByNobody, .apply = &Applier::ApplyClusterVersion},
     {.kind = ProposalKind::kRuleChange,
      .touches = Needs<Right::kRoot>,
-     .check = &Forwarded::CheckRuleChange,
+     .check = &Forwarded::TakeAll,
      .apply = &Applier::ApplyRuleChange},
 };
 

@@ -156,11 +156,11 @@ void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
   const bool is_renewal = reader->Byte() != 0;
   const int64_t lease = static_cast<int64_t>(reader->Fixed64());
   uint8_t version = 0;
-  kw_caller caller{.kind = KW_CALLER_ANONYMOUS};
-  if (!reader->empty() && !ReadCaller(reader, &version, &caller)) {
+  kw_caller caller{};
+  if (!ReadCaller(reader, &version, &caller)) {
     return parts_.peers->Ignore(header, "the peer's lease request " + NotUnderstood(version));
   }
-  const uint64_t confirmed_term = reader->empty() ? 0 : reader->Fixed64();
+  const uint64_t confirmed_term = reader->Fixed64();
   if (!reader->ok() || parts_.raft->role() != raft::Role::kLeader) return;
   if (parts_.reads->confirm_count() >= kQueriesMax) return;  // The origin asks again.
   auto answer = [this, query, is_renewal, lease, caller, name = std::string(ToView(caller.name)),

@@ -236,6 +236,7 @@ TEST(LeaseRequests, TheLeaderTellsAnotherMember) {
   question.push_back(1);
   PutFixed64(&question, 7);
   PutCaller({KW_CALLER_USER, 0, ToSlice("alice")}, &question);
+  PutFixed64(&question, 0);
 
   member.Hear(FrameKind::kLeaseQuery, question);
   member.Run();

@@ -184,7 +184,6 @@ void Service::Admit(const Verb& verb, Answer&& answer, bool has_room) {
 // meanwhile: it is asked again on a state that has everything up to now. The leader authorizes lease requests again.
 bool Service::IsAskedFirst(const Verb& verb, const kw_request& request) const {
   const auth::Users& users = parts_.state->users;
-  if (upgrade.FindInactiveFeature(request) != nullptr) return true;  // Another member may know it as active.
   if (verb.is_linearizable && (request.flags & KW_REQ_SERIALIZABLE) == 0) return true;
   if (request.caller.shown_at > users.revision()) return true;  // Of a user that is not known here yet.
   if (parts_.self->awaits_data && !Writes(verb, request) && !IsProbe(request)) return true;
@@ -280,9 +279,6 @@ void Service::Begin(Answer answer) {
   }
   const Outcome permission = Permission(*parts_.state, answer.request());
   if (!permission.ok()) return answer.Fail(permission);
-  if (const Feature* feature = upgrade.FindInactiveFeature(answer.request()); feature != nullptr) {
-    return upgrade.RefuseInactive(*feature, std::move(answer));
-  }
   if (verb.way == Way::kRenewLease || verb.way == Way::kAskLease) return leases.Run(std::move(answer));
   const bool writes = Writes(verb, answer.request());
   // Limits that tell of keys were not asked while it might not.
@@ -302,7 +298,7 @@ void Service::Begin(Answer answer) {
 bool Service::Step() {
   if (requests.has_overdue()) Expire();
   if (reads.has_confirmed()) availability.set_confirmed(true);
-  if (!availability.MayHaveOldUsers()) ResumeUnconfirmed();
+  if (!availability.HoldsWatches()) ResumeUnconfirmed();
   space_alarm.Step();
   upgrade.Step();
   own_proposals.NameHistory();
@@ -356,7 +352,7 @@ void Service::Tick() {
   own_proposals.PublishSelf();
   space_alarm.Tick();
   parts_.self->host->OnTick();
-  upgrade.Tick();
+  upgrade.Tick(reads.has_confirmed());
   hashes.Step();
   snapshots.Tick();
   if (parts_.checkpointer->hold().IsStalled()) applier.OnStored();

@@ -106,7 +106,7 @@ void ApplyFailoverTo(State* state, Fork failover, uint64_t previous_epoch) {
     }
   }
   HistoryRecord history = ReadHistory(*state, previous_epoch);
-  if (!state->members.IsActive(kFeatureHistoryRecord)) {
+  if (!state->members.HasPassed(ReplayGate::kHistoryRecord)) {
     history = ExtendHistory(ListFailovers(history), std::move(failover));
     (void)state->SetRule(MakeFailoverRule(EncodeFailovers(history)));  // No limit applies to these kinds.
     return;

@@ -123,8 +123,8 @@ TEST(Failover, SkipsRevisionsAndGivesLeasesTheirFullTime) {
 
 TEST(Failover, GivesTheSameRecordBeforeAndAfterTheUpgrade) {
   State before({}), after({});
-  before.members = MakeThreeSites(kFeatureSites.cluster_version);
-  after.members = MakeThreeSites(kFeatureHistoryRecord.cluster_version);
+  before.members = MakeThreeSites(std::to_underlying(ReplayGate::kSites));
+  after.members = MakeThreeSites(std::to_underlying(ReplayGate::kHistoryRecord));
   for (State* state : {&before, &after}) ApplyFailoverTo(state, MakeTestFailover(), 0);
   EXPECT_TRUE(before.rules.OfKind(KW_RULE_HISTORY).empty());  // Release 0.4 would not write it.
   EXPECT_TRUE(after.rules.OfKind(KW_RULE_FAILOVER).empty());

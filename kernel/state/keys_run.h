@@ -30,7 +30,7 @@ class KeysRun {
     state->is_changing = true;
     if (command.kind == ProposalKind::kTxn) {
       txn_.emplace(state->mvcc.get(), command.txn, maybe_reply, reply_bytes_max);
-      awaits_quotas_ = !state->quotas.by_prefix().empty() && state->members.IsActive(kFeaturePrefixQuotas);
+      awaits_quotas_ = !state->quotas.by_prefix().empty() && state->members.HasPassed(ReplayGate::kPrefixQuotas);
     } else {
       lease_value_ = state->LeaseValue(lease_);
       revoke_.emplace(state->mvcc.get(), lease_);

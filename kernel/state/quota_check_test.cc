@@ -27,7 +27,7 @@ class QuotaTest : public ::testing::Test {
 
   static std::unique_ptr<State> MakeState() {
     auto state = std::make_unique<State>(mvcc::Options{.index_fanout = 4});
-    state->members.RaiseVersion(kFeaturePrefixQuotas.cluster_version);
+    state->members.RaiseVersion(std::to_underlying(ReplayGate::kPrefixQuotas));
     return state;
   }
   static kw_rule MakeQuota(std::string_view name, std::string_view value = {}) {

@@ -43,6 +43,7 @@
 #include <string_view>
 
 #include "keyway/features.h"
+#include "keyway/replay_gates.h"
 
 namespace keyway::core {
 
@@ -77,10 +78,10 @@ inline constexpr uint32_t kStoreFormatBase = 2;
 // and in the cluster's item of table 3. Format 4 may have an index checkpoint, and format 5 may have rules.
 // In format 6, members may have a site, a leader priority and the standby role, and rules may be quotas and limits.
 constexpr uint32_t StoreFormatAt(uint32_t cluster_version) {
-  if (cluster_version >= kFeatureSites.cluster_version) return 6;
-  if (cluster_version >= kFeatureClusterSettings.cluster_version) return 5;
-  if (cluster_version >= kFeatureIndexCheckpoints.cluster_version) return 4;
-  return cluster_version >= kFeatureVersionedState.cluster_version ? 3 : kStoreFormatBase;
+  if (HasPassed(cluster_version, ReplayGate::kSites)) return 6;
+  if (HasPassed(cluster_version, ReplayGate::kClusterSettings)) return 5;
+  if (HasPassed(cluster_version, ReplayGate::kIndexCheckpoints)) return 4;
+  return HasPassed(cluster_version, ReplayGate::kVersionedState) ? 3 : kStoreFormatBase;
 }
 
 inline constexpr std::string_view kMetaFormat = "format";

@@ -259,7 +259,7 @@ void CheckDamage(const Survey& survey, Diagnosis* diagnosis) {
     if (member.Damage().empty() && !alarmed.contains(member.member.id())) ++undamaged;
   }
   std::string advice = kReplaceAdvice;
-  if (2 * undamaged <= voters && !survey.is_partial) {
+  if (2 * undamaged <= voters) {
     advice = std::string(
                  "Keep its data directory: the undamaged voters are no majority, so it cannot be replaced. "
                  "Recover a member or restore a backup, as described in ") +
@@ -469,22 +469,7 @@ void CheckAvailability(const Survey& survey, Diagnosis* diagnosis) {
     diagnosis->Skip(kMeasuredPromises, "no endpoint lists the members");
     return diagnosis->Skip({Promise::kQuorum}, "no endpoint lists the members");
   }
-  if (survey.is_partial) {
-    const std::string text =
-        "has not finalized its upgrade, so only the member that serves this request was checked";
-    diagnosis->AddUnchecked(
-        kMeasuredPromises, "cluster", text,
-        "Run `keywayctl doctor` to check all members, and `keywayctl cluster version` to see the upgrade");
-    diagnosis->Skip({Promise::kQuorum, Promise::kStandby}, "cluster " + text);
-    if (std::ranges::none_of(survey.members, HasLeader) &&
-        std::ranges::none_of(survey.members, &MemberView::IsFenced)) {
-      diagnosis->Add(Cause::kNoQuorum, "cluster",
-                     "has no leader that " + survey.members.front().name() + " can reach",
-                     "Run `keywayctl doctor`, which also checks the other members");
-    }
-  } else {
-    CheckQuorum(survey, diagnosis);
-  }
+  CheckQuorum(survey, diagnosis);
   CheckDamage(survey, diagnosis);
   CheckPeerLinks(survey, diagnosis);
   for (const MemberView& member : survey.members) {

@@ -196,7 +196,7 @@ void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
   if (has_cause || (success_s > 0 && has_uploader)) return;
   const std::string text = has_uploader ? "has not finished or found a backup yet"
                                         : "has no member that is known to take the backups";
-  if (survey.is_partial || !std::ranges::all_of(survey.members, &MemberView::answers))
+  if (!std::ranges::all_of(survey.members, &MemberView::answers))
     return diagnosis->Skip({Promise::kBackup}, "cluster " + text);
   diagnosis->AddUnchecked(
       {Promise::kBackup}, "cluster", text,

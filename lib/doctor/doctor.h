@@ -82,9 +82,8 @@ struct Survey {
   std::vector<MemberView> outsiders;             // Such endpoints that do report a status with errors.
   std::map<std::string, std::string>
       adoptions;  // Endpoints that are adopting etcd's data, and what they are doing.
-  std::vector<keywaypb::SiteStatus> sites;  // The primary site comes first.
-  std::string inspection_error;             // Why a part of the survey is missing.
-  bool is_partial = false;  // `members` leaves some members out, so the quorum cannot be judged.
+  std::vector<keywaypb::SiteStatus> sites;        // The primary site comes first.
+  std::string inspection_error;                   // Why a part of the survey is missing.
   keywaypb::ListSettingsResponse settings;        // It is empty for etcd.
   std::vector<keywaypb::Finding> known_findings;  // Those of one member, which knows since when they exist.
   std::map<std::string, std::string> quota_prefixes;  // Printable, by rule ID. Only root can read them.

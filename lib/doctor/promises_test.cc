@@ -187,14 +187,6 @@ TEST_F(Promises, ALateReportLeavesTheConfigurationUnchecked) {
   EXPECT_EQ(FindState("configuration"), "could_not_run");
 }
 
-TEST_F(Promises, AMemberThatCannotAskTheOthersStillReportsALostQuorum) {
-  survey_.members.resize(1);
-  survey_.is_partial = true;
-  EXPECT_EQ(ListCauses(), "not_checked cluster");
-  survey_.members[0].status.set_leader(0);
-  EXPECT_EQ(ListCauses(), "no_quorum cluster");
-}
-
 TEST_F(Promises, AReadThatFailsIsFoundByEitherProbe) {
   survey_.members[1].read_error = "timed out";
   AddMetric(2, "keyway_read_probe_wait_seconds 8");

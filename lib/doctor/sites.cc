@@ -252,7 +252,7 @@ void CheckSites(const Survey& survey, Diagnosis* diagnosis) {
   CheckPrimarySite(survey, diagnosis);
   for (const keywaypb::SiteStatus& site : survey.sites) {
     const std::string subject = NameSiteSubject(site.name());
-    if (survey.sites.size() > 1 && !survey.is_partial) CheckBootstrap(survey, site.name(), diagnosis);
+    if (survey.sites.size() > 1) CheckBootstrap(survey, site.name(), diagnosis);
     if (site.is_fenced()) {
       diagnosis->Add(Cause::kSiteFenced, subject,
                      "is fenced, because the cluster has failed over to another site",
@@ -260,7 +260,7 @@ void CheckSites(const Survey& survey, Diagnosis* diagnosis) {
                          "` to save its unreplicated writes and make it a standby");
     } else if (IsStandbySite(site) && primary.is_primary()) {
       diagnosis->Include(Promise::kStandby);
-      if (!survey.is_partial) CheckStandbySite(survey, site, diagnosis);
+      CheckStandbySite(survey, site, diagnosis);
     }
     // A site whose only member votes is a tiebreaker. Unnamed voters are normal while sites are being introduced.
     if (primary.is_primary() && !site.is_primary() && site.voters() != 0 && site.members() > 1 &&

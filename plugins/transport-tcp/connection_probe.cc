@@ -36,7 +36,7 @@ void ConnectionProbe::ProbeIfDue(const Dialer& connection, size_t peer_count, ui
   SetUrls(connection.urls());
 }
 
-void ConnectionProbe::OnWelcome(uint64_t /*acceptor*/, uint64_t /*number*/, uint8_t /*features*/) {
+void ConnectionProbe::OnWelcome(uint64_t /*acceptor*/, uint64_t /*number*/) {
   StopDialing();
   ForgetFailures();
 }

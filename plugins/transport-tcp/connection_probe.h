@@ -26,7 +26,7 @@ class ConnectionProbe final : public Dialer {
   void ProbeIfDue(const Dialer& connection, size_t peer_count, uint64_t now_ns);
 
  private:
-  void OnWelcome(uint64_t acceptor, uint64_t number, uint8_t features) override;
+  void OnWelcome(uint64_t acceptor, uint64_t number) override;
   void OnRoundFailed(const std::string& reason) override;
   void ForgetFailures();
 

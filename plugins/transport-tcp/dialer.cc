@@ -352,18 +352,18 @@ void Dialer::ReadAnswer() {
     return Fail("member " + Hex(acceptor) + " is at this address");
   }
   received_.erase(0, message.bytes);
-  OnWelcome(acceptor, number, message.header.lane);
+  OnWelcome(acceptor, number);
 }
 
-void Dialer::OnWelcome(uint64_t acceptor, uint64_t number, uint8_t features) {
+void Dialer::OnWelcome(uint64_t acceptor, uint64_t number) {
   if (acceptor == 0 && io_->IsReachedElsewhere(this))
     return Fail("a node without a member id is at this address");
   io_->OnTokenAccepted(peer_->id);
-  GoUp(number, features);
+  GoUp(number);
   if (state_ == State::kUp) HandleAnswers();
 }
 
-void Dialer::GoUp(uint64_t number, uint8_t features) {
+void Dialer::GoUp(uint64_t number) {
   state_ = State::kUp;
   number_ = number;
   // First: if it comes before the end of an older connection, the peer does not take that for a sign.
@@ -378,9 +378,8 @@ void Dialer::GoUp(uint64_t number, uint8_t features) {
   lookups_.Clear();
   errors_.Withdraw();
   peer_->outbox.Open(io_->loop().epoll_fd(), static_cast<Pollable*>(this), stream_.get());
-  const char* compression = (features & kFeatureZstd) != 0 ? "zstd" : "unsupported";
   // A probe of a URL is never allowed to compress.
-  if (!peer_->outbox.is_zstd_enabled() || peer_->id >= KW_PEER_ALIAS_MIN) compression = "none";
+  const char* compression = peer_->outbox.is_zstd_enabled() && peer_->id < KW_PEER_ALIAS_MIN ? "zstd" : "none";
   io_->log().Write(KW_LOG_INFO, "peer_connected",
                    {{"peer", id_text_}, {"url", url().text}, {"address", address_text_}, {"compression", compression}});
   if (!url().is_tls && IsMeantForTls(url())) io_->NoteClearText(peer_->id);

@@ -53,7 +53,7 @@ class Dialer : public Pollable {  // [io]
 
  protected:
   // The peer has accepted the handshake. `acceptor` is its ID, or 0 if it has none yet.
-  virtual void OnWelcome(uint64_t acceptor, uint64_t number, uint8_t features);
+  virtual void OnWelcome(uint64_t acceptor, uint64_t number);
   // No address of any URL has worked. `reason` is that of the last one.
   virtual void OnRoundFailed(const std::string& reason);
   // Closes the connection, and dials no more until SetUrls() is called. Only these two functions may call it.
@@ -83,7 +83,7 @@ class Dialer : public Pollable {  // [io]
   void AdvanceTls();
   void SendHello();
   void ReadAnswer();
-  void GoUp(uint64_t number, uint8_t features);
+  void GoUp(uint64_t number);
   void ReadAnswers();
   void HandleAnswers();
   void OnPong(uint64_t sent_ns);

@@ -44,8 +44,8 @@ constexpr kw_config_field kFields[] = {
     {"send_buffer_bytes", "bytes(1048576..1073741824)", "32MiB",
      "Bulk data (log entries and snapshots) that may be queued for one peer before sending pauses."},
     {"compression", "enum(none|zstd)", "none",
-     "Compression of the traffic that this member sends to other members. Members of releases before 0.5 receive "
-     "it uncompressed. Even with TLS, compressed sizes reveal information about the values."},
+     "Compression of the traffic that this member sends to other members. "
+     "Even with TLS, compressed sizes reveal information about the values."},
     tls::kPeerNameCheckField,
 };
 constexpr kw_live_option kLiveOptions[] = {{"compression", KW_LIVE_CLUSTER}, {}};

@@ -136,7 +136,6 @@ TEST(Transport, OnlyTheMemberWithTheOptionCompresses) {
 TEST(Transport, PeerOfAnEarlierReleaseGetsNoNewMessageKind) {
   Member member(1, LocalUrl(FreePort()), "token", nullptr, {{"compression", "zstd"}});
   ScriptedPeer peer(&member, 0);
-  EXPECT_TRUE(member.host().WaitForLog("compression=unsupported"));
   // Only a believed sender gets a frame of this size through.
   ASSERT_TRUE(peer.sender.Write(Encode(Kind::kData, std::string(1 << 20, 'k'))));
   ASSERT_TRUE(member.sink().WaitForFrames(1));

@@ -25,8 +25,9 @@
 //   kZstd     the next blocks of the connection's one zstd frame, which never ends. They expand to a batch of whole kData,
 //             kPart and kPing messages, with their headers. Uncompressed messages may come between, and bypass the stream
 //
-// Both ends announce kFeatureZstd whatever their option says, and releases before 0.5 ignore that byte. The acceptor sends
-// kAllowZstd only to a dialer with the feature, and only once it believes the sender id, because a stream takes memory.
+// Both ends announce kFeatureZstd whatever their option says. The acceptor sends kAllowZstd only once it believes the sender
+// id, because a stream takes memory. A dialer without the feature would close the connection at that message, and so gets none:
+// its frames must reach the kernel, which tells the operator that the member's release is too old.
 //
 // The sender id is a claim. It is believed once whoever answers at the address of that member says kMine with
 // the number of the connection. Until then, little is read of it.

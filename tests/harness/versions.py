@@ -7,6 +7,7 @@ from typing import Any
 from harness.ctl import ctl
 
 NEWEST_VERSION = 9  # The highest row of lib/release/keyway/features.h.
+FLOOR_VERSION = 8  # Older data is raised to this version before a client is served.
 
 
 def run_ctl(endpoints: str, *arguments: object, code: int = 0) -> str:

@@ -26,7 +26,7 @@ void DigestMarks::TickScrub() {
   if (!damage.MayStartScrub()) turns_.Withdraw();
   sent_ticket_ = damage.is_scrubbing() && !damage.is_scrub_stalled() ? ScrubTurns::kRunning : turns_.ticket();
   for (const uint64_t id : others) {
-    // A ticket is a report without a digest. Release 0.3 and earlier ignore it as truncated.
+    // A ticket is a report without a digest.
     std::string head = parts_.port->Frame(FrameKind::kDigestReport, id);
     PutFixed64(&head, sent_ticket_);
     parts_.port->Send(id, KW_LANE_CONTROL, head);

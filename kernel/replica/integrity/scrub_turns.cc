@@ -11,7 +11,7 @@ namespace {
 constexpr uint64_t kConnectTimeouts = 3;  // After a start, the connections to the others need time.
 constexpr uint64_t kExpiryTimeouts = 3;   // A ticket that is not repeated for this long is void.
 constexpr uint64_t kWaitTimeouts =
-    21'600;  // Six hours by default. In release 0.4, a hung scrub keeps its turn.
+    21'600;  // Six hours by default. No member's scrub delays another for longer.
 
 }  // namespace
 

@@ -72,8 +72,8 @@ BootstrapDecision DecideBootstrap(const CoreConfig& config, const PeerEvidence& 
     return WaitBecause(
         "no response from " + peers.silent +
         ". A new cluster bootstraps only after all members in [cluster.members] confirm that they are "
-        "empty, and joining needs the leader. Start those members, and check that they run Keyway 0.3 or "
-        "later with state = \"auto\", the same token, and this node in their [cluster.members]");
+        "empty, and joining needs the leader. Start those members, and check that they run with "
+        "state = \"auto\", the same token, and this node in their [cluster.members]");
   }
   if (peers.contacting_cluster != 0) {
     return WaitBecause("cluster " + HexId(peers.contacting_cluster) +
@@ -84,8 +84,8 @@ BootstrapDecision DecideBootstrap(const CoreConfig& config, const PeerEvidence& 
   if (peers.has_cluster) return WaitBecause(kBootstrapInProgress);
   if (!peers.different.empty()) {
     return WaitBecause(
-        "these empty nodes have a different [cluster.members] or restore_from, or may only join: " +
-        peers.different + ". All initial members need the same settings");
+        "these empty nodes have a different [cluster.members], restore_from or release, or may only join: " +
+        peers.different + ". All initial members need the same settings and release");
   }
   // A silent standby is no objection, because it may not be installed yet.
   if (!peers.has_listened) return WaitBecause("this node is listening for an existing cluster");

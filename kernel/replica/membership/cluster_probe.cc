@@ -48,7 +48,7 @@ void ClusterProbe::Tick() {
   if (parts_.raft == nullptr) return;
   ExpireAlarm();
   const StartPolicy& start = self.config.policy.start;
-  if (!start.is_auto && !(start.has_aliases && parts_.roster->applied().IsActive(kFeatureAutoJoin))) return;
+  if (!start.is_auto && !start.has_aliases) return;
 
   UpdateTargets(ListUrlsToProbe());
   for (auto& [urls, target] : targets_) {
@@ -152,7 +152,7 @@ std::string ClusterProbe::EncodeOwnHistory() const {
 
 DiscoveryReply::Responder ClusterProbe::Describe(const DiscoveryRequest& request) const {
   const Identity& identity = parts_.self->identity;
-  const uint64_t offered = request.sender.has_value() ? request.sender->offered_member : 0;
+  const uint64_t offered = request.sender.offered_member;
   const uint64_t known = parts_.incarnations->Of(offered);
   const bool is_unused =
       (known == 0 || known == request.incarnation) && !parts_.roster->applied().IsRemoved(offered);
@@ -178,9 +178,7 @@ void ClusterProbe::OnReply(const DiscoveryReply& reply) {
 
 // This member may know no URL of the promoted site. Other verdicts wait for a reply, which tells more.
 void ClusterProbe::OnRequest(const DiscoveryRequest& request) {
-  if (!request.sender.has_value()) return;
-  const PeerStanding peer{.history = DecodeHistory(request.history),
-                          .cluster_id = request.sender->cluster_id};
+  const PeerStanding peer{.history = DecodeHistory(request.history), .cluster_id = request.sender.cluster_id};
   if (JudgeContact(parts_.fence->DescribeSelf(), peer) == Verdict::kFence)
     parts_.fence->YieldTo(peer.history.back().epoch, peer.history);
 }
@@ -207,10 +205,10 @@ bool ClusterProbe::JudgeRefusal(const FrameHeader& header, RefusalCode code) {
 
 // ---- judging the replies ---------------------------------------------------------------------------------
 
-// A history below cluster version 6 does not name its parent, and older releases send none. Their marks fill the gaps.
+// A history below cluster version 6 does not name its parent, and a member without state sends none. Their marks fill the gaps.
 PeerStanding ClusterProbe::DescribePeer(const DiscoveryReply& reply, const OwnStanding& own) const {
   const Membership& members = parts_.roster->applied();
-  const DiscoveryReply::Responder from = reply.responder.value_or(DiscoveryReply::Responder());
+  const DiscoveryReply::Responder& from = *reply.responder;
   const uint64_t known = parts_.incarnations->Of(from.member_id);
   PeerStanding peer{.history = DecodeHistory(from.history),
                     .cluster_id = reply.cluster_id,
@@ -235,9 +233,8 @@ PeerStanding ClusterProbe::DescribePeer(const DiscoveryReply& reply, const OwnSt
   if (is_rejoining && from.unused_member == own.member_id && !history.empty() &&
       history.back().epoch >= raft::EpochOf(own.term))
     peer.has_removed_us = true;
-  // Only a recovery removes the members of another cluster ID. Release 0.3.0 does so for force_new_cluster too.
-  const bool is_recovered =
-      reply.responder.has_value() ? reply.cluster_id != own.cluster_id : !parts_.peers->is_leaving();
+  // Only a recovery removes the members of another cluster ID.
+  const bool is_recovered = reply.cluster_id != own.cluster_id;
   if (peer.has_removed_us && is_recovered && !AreRelated(own.history, history)) {
     const uint64_t epoch = history.empty() ? 0 : history.back().epoch;
     history = DeriveHistory(own.cluster_id, members.lineage(), epoch, ListFailovers(history));
@@ -249,7 +246,8 @@ PeerStanding ClusterProbe::DescribePeer(const DiscoveryReply& reply, const OwnSt
 void ClusterProbe::JudgeReply(Target* target) {
   Self& self = *parts_.self;
   const uint64_t foreign_tick = std::exchange(target->foreign_tick, 0);
-  if (!target->reply.has_value() || target->reply->state == DiscoveryReply::State::kEmpty) return;
+  if (!target->reply.has_value() || !target->reply->responder.has_value())
+    return;  // An empty node has no history.
   OwnStanding own = parts_.fence->DescribeSelf();
   own.may_leave = self.config.policy.start.is_auto && IsLeaderless();
   own.is_stranded =

@@ -2,6 +2,7 @@
 #include "kernel/replica/membership/discovery.h"
 
 #include <algorithm>
+#include <format>
 #include <set>
 #include <utility>
 
@@ -33,7 +34,12 @@ bool HasListened(const Self& self) {
 std::optional<Membership> PlanMembership(const CoreConfig& config,
                                          const std::map<std::string, uint64_t>& incarnations) {
   std::string seed = config.cluster_token;
-  seed.append(config.policy.start.restores_backup ? "\nauto restore\n" : "\nauto\n");
+  // Every member writes the first entry, so the cluster ID on which they agree must cover its version. One member
+  // restores a backup, which keeps its own version unless that is older than state = "auto".
+  const bool restores = config.policy.start.restores_backup;
+  const uint32_t version =
+      restores ? std::to_underlying(ReplayGate::kAutoJoin) : config.policy.release.floor_version;
+  seed.append(restores ? "\nauto restore\n" : std::format("\nauto {}\n", version));
   std::vector<InitialMember> initial = config.initial_members;
   std::ranges::sort(initial, {}, &InitialMember::name);
   for (InitialMember& member : initial) {
@@ -43,9 +49,7 @@ std::optional<Membership> PlanMembership(const CoreConfig& config,
   }
   Membership members;
   if (!members.Bootstrap(initial, seed).ok()) return std::nullopt;
-  // All initial members have shown that they support it. Waiting for a finalization instead would leave the cluster
-  // unable to replace a member that loses its disk right after the bootstrap.
-  members.RaiseVersion(kFeatureAutoJoin.cluster_version);
+  members.RaiseVersion(version);
   return members;
 }
 
@@ -132,8 +136,8 @@ void Discovery::SendRequests() const {
   const Self& self = *parts_.self;
   DiscoveryRequest request;
   request.incarnation = self.identity.incarnation;
-  request.sender = DiscoveryRequest::Sender{.offered_member = offered_member_};
-  request.sender->stores_clear_text = self.config.policy.start.stores_clear_text;
+  request.sender.offered_member = offered_member_;
+  request.sender.stores_clear_text = self.config.policy.start.stores_clear_text;
   request.is_read_replica = self.config.policy.is_read_replica;
   request.site = self.config.policy.site;
   request.name = self.config.name;
@@ -147,7 +151,7 @@ void Discovery::SendRequests() const {
 
 void Discovery::OnRequest(const DiscoveryRequest& request) {
   if (!IsEmpty()) return;
-  const DiscoveryRequest::Sender sender = request.sender.value_or(DiscoveryRequest::Sender());
+  const DiscoveryRequest::Sender& sender = request.sender;
   if (sender.has_served) {
     hello_cluster_ = sender.cluster_id;
     hello_tick_ = parts_.self->ticks;

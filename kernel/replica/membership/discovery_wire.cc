@@ -11,7 +11,7 @@ namespace {
 
 constexpr size_t kReplyMembersMax = 256;
 constexpr size_t kReplyReasonBytesMax = 1024;
-constexpr size_t kSenderBytes = 17, kResponderBytes = 45;
+constexpr size_t kResponderBytes = 45;
 
 void PutUrlList(std::string* out, const std::vector<std::string>& urls) {
   PutFixed32(out, static_cast<uint32_t>(urls.size()));
@@ -37,15 +37,13 @@ std::string EncodeDiscoveryRequest(const DiscoveryRequest& request) {
   out.push_back(request.is_read_replica ? 1 : 0);
   PutBytes(&out, request.name);
   PutUrlList(&out, request.peer_urls);
-  if (const auto& sender = request.sender; sender.has_value()) {
-    PutFixed64(&out, sender->cluster_id);
-    PutFixed64(&out, sender->offered_member);
-    out.push_back(static_cast<char>((sender->has_no_data ? 1 : 0) | (sender->has_served ? 2 : 0) |
-                                    (sender->reports_conflict ? 4 : 0) |
-                                    (sender->stores_clear_text ? 8 : 0)));
-    if (!request.site.empty() || !request.history.empty()) PutBytes(&out, request.site);
-    if (!request.history.empty()) PutBytes(&out, request.history);
-  }
+  const DiscoveryRequest::Sender& sender = request.sender;
+  PutFixed64(&out, sender.cluster_id);
+  PutFixed64(&out, sender.offered_member);
+  out.push_back(static_cast<char>((sender.has_no_data ? 1 : 0) | (sender.has_served ? 2 : 0) |
+                                  (sender.reports_conflict ? 4 : 0) | (sender.stores_clear_text ? 8 : 0)));
+  if (!request.site.empty() || !request.history.empty()) PutBytes(&out, request.site);
+  if (!request.history.empty()) PutBytes(&out, request.history);
   return out;
 }
 
@@ -60,8 +58,7 @@ std::optional<DiscoveryRequest> DecodeDiscoveryRequest(Reader* reader) {
   if (!ReadUrlList(reader, &request.peer_urls) || request.peer_urls.empty()) return std::nullopt;
   if (request.name.empty() || request.name.size() > kMemberUrlBytesMax) return std::nullopt;
   if (request.member_id == 0 && request.incarnation == 0) return std::nullopt;
-  if (reader->remaining() < kSenderBytes) return request;
-  DiscoveryRequest::Sender sender;
+  DiscoveryRequest::Sender& sender = request.sender;
   sender.cluster_id = reader->Fixed64();
   sender.offered_member = reader->Fixed64();
   const uint8_t flags = reader->Byte();
@@ -69,7 +66,7 @@ std::optional<DiscoveryRequest> DecodeDiscoveryRequest(Reader* reader) {
   sender.has_served = (flags & 2) != 0;
   sender.reports_conflict = (flags & 4) != 0;
   sender.stores_clear_text = (flags & 8) != 0;
-  request.sender = sender;
+  if (!reader->ok()) return std::nullopt;
   if (const std::string_view site = reader->Bytes(); IsSiteName(site)) request.site = site;
   request.history = reader->Bytes();
   return request;

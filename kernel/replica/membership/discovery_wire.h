@@ -3,7 +3,7 @@
 // The frames of [cluster] state = "auto". See discovery.h and cluster_probe.h for the protocol.
 //
 // Their header has only the kind, and zeros elsewhere: the sender may have no member ID, and the receiver may not be a
-// member and must not learn the sender's secrets. Earlier releases drop a frame whose sender is 0.
+// member and must not learn the sender's secrets.
 //
 //   request: u64 nonce | u64 challenge | u64 member ID | u64 incarnation | u8 is read replica | bytes name | URLs |
 //            sender | bytes site | bytes history, as far as the sender has them
@@ -15,8 +15,7 @@
 //   responder: u64 member ID | u32 fingerprint | u64 forced term | u64 forced index | u32 forced from | u32 lineage |
 //            u64 unused member | u8 flags: 1 has no data, 2 knows its lineage | bytes history, if it has one
 //
-// Release 0.3.0 neither sends nor reads `sender` and `responder`. Release 0.4 has no histories, and reads the lineage and
-// the forced entry instead. A later release may append fields.
+// An empty node sends no `responder`, and a member without state sends no history. A later release may append fields.
 #pragma once
 
 #include <cstdint>
@@ -47,7 +46,7 @@ struct DiscoveryRequest {
   bool is_read_replica = false;
   std::string name;
   std::vector<std::string> peer_urls;  // The reply goes there.
-  std::optional<Sender> sender;
+  Sender sender;
   std::string site;     // Only an empty sender sets this.
   std::string history;  // Encoded as in keyway/history.h.
 };

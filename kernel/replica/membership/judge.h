@@ -31,7 +31,7 @@ struct OwnStanding {
 };
 
 struct PeerStanding {
-  HistoryRecord history;  // It is empty if the peer has no state, or runs release 0.3.0.
+  HistoryRecord history;  // It is empty if the peer has no state.
   uint64_t cluster_id = 0;
   bool is_pending = false;             // Its last fork is a failover that is not committed yet.
   bool knows_incarnation = false;      // It has named this member's secret, so their histories are related.

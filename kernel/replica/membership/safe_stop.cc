@@ -23,8 +23,7 @@ constexpr size_t kTolerantVotersMin = 3;
 }  // namespace
 
 bool SafeStop::ExchangesStatus() const {
-  return parts_.raft != nullptr && parts_.self->config.policy.start.reports_safe_stop &&
-         parts_.state->members.IsActive(kFeatureAutoJoin);
+  return parts_.raft != nullptr && parts_.self->config.policy.start.reports_safe_stop;
 }
 
 void SafeStop::SendStatus(uint64_t to) {

@@ -9,7 +9,7 @@
 //
 //   status: u8 phase | u8 is healthy | u64 durable index | u64 claim | u64 the receiver's last claim
 //
-// Before kFeatureAutoJoin is active no status is sent, and every connected, undamaged voter counts.
+// Without StartPolicy::reports_safe_stop, no status is sent, and every connected, undamaged voter counts.
 //
 // The class belongs to the core thread.
 #pragma once

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/replica/peers/peer_wire.h"
 
+#include <algorithm>
 #include <utility>
 
 namespace keyway::core {
@@ -10,13 +11,6 @@ constexpr size_t kHelloMembersMax = 256;
 constexpr size_t kMemberBytesMin = 22;  // With its length.
 constexpr uint8_t kAsks = 1, kJoins = 2, kDamaged = 4, kPartial = 8, kVolatile = 16;
 constexpr uint8_t kClearText = 32, kRefusesClearMembers = 64;
-
-// Returns the code for a refusal from release 0.1, which sends only text.
-RefusalCode InferRefusalCode(std::string_view text) {
-  if (text.find(kRemovedPhrase) != std::string_view::npos) return RefusalCode::kRemoved;
-  const bool is_replaced = text.find(kDataDirectoryReplacedPhrase) != std::string_view::npos;
-  return is_replaced ? RefusalCode::kDataDirectoryReplaced : RefusalCode::kOther;
-}
 
 }  // namespace
 
@@ -56,14 +50,13 @@ void EncodeHello(const Hello& hello, std::string* out) {
                                    (hello.is_volatile ? kVolatile : 0) |
                                    (hello.stores_clear_text ? kClearText : 0) |
                                    (hello.refuses_clear_members ? kRefusesClearMembers : 0)));
-  if (!hello.versions.has_value()) return;
-  PutFixed32(out, hello.versions->supported);
-  PutFixed32(out, hello.versions->bootstrapped_with);
-  PutFixed64(out, hello.versions->finalize_after_ms);
-  PutFixed64(out, hello.versions->challenge);
-  PutFixed64(out, hello.versions->confirms);
-  out->push_back(hello.versions->requests_finalization ? 1 : 0);
-  PutFixed32(out, hello.versions->request_capacity_bytes);
+  PutFixed32(out, hello.versions.supported);
+  PutFixed32(out, hello.versions.bootstrapped_with);
+  PutFixed64(out, hello.versions.finalize_after_ms);
+  PutFixed64(out, hello.versions.challenge);
+  PutFixed64(out, hello.versions.confirms);
+  out->push_back(hello.versions.requests_finalization ? 1 : 0);
+  PutFixed32(out, hello.versions.request_capacity_bytes);
 }
 
 std::optional<Hello> DecodeHello(Reader* reader) {
@@ -77,9 +70,6 @@ std::optional<Hello> DecodeHello(Reader* reader) {
     const uint64_t id = member.id;
     hello.members.insert_or_assign(id, std::move(member));
   }
-  if (!reader->ok()) return std::nullopt;
-  hello.is_format_1 = reader->empty();
-  if (hello.is_format_1) return hello;
   hello.your_start = reader->Fixed64();
   hello.applied = reader->Fixed64();
   hello.found.term = reader->Fixed64();
@@ -92,12 +82,10 @@ std::optional<Hello> DecodeHello(Reader* reader) {
   hello.is_volatile = (flags & kVolatile) != 0;
   hello.stores_clear_text = (flags & kClearText) != 0;
   hello.refuses_clear_members = (flags & kRefusesClearMembers) != 0;
-  if (!reader->empty()) {
-    hello.versions = VersionReport{reader->Fixed32(), reader->Fixed32(), reader->Fixed64(),
-                                   reader->Fixed64(), reader->Fixed64(), reader->Byte() != 0};
-    if (!reader->empty()) hello.versions->request_capacity_bytes = reader->Fixed32();
-  }
   if (!reader->ok()) return std::nullopt;
+  hello.versions = {std::max(reader->Fixed32(), kClusterVersionOldest), reader->Fixed32(), reader->Fixed64(),
+                    reader->Fixed64(), reader->Fixed64(), reader->Byte() != 0, reader->Fixed32()};
+  if (!reader->ok() && hello.versions.supported >= kClusterVersionFloor) return std::nullopt;
   return hello;
 }
 
@@ -125,14 +113,11 @@ FailureReason ToFailureReason(RefusalCode code) {
 std::optional<Refusal> DecodeRefusal(Reader* reader) {
   Refusal refusal;
   refusal.reason = reader->Bytes();
-  if (!reader->ok()) return std::nullopt;
-  if (reader->empty()) return refusal;
   refusal.incarnation = reader->Fixed64();
   refusal.start = reader->Fixed64();
   refusal.lost_data = reader->Byte() != 0;
+  refusal.code = static_cast<RefusalCode>(reader->Byte());
   if (!reader->ok()) return std::nullopt;
-  refusal.code =
-      reader->empty() ? InferRefusalCode(refusal.reason) : static_cast<RefusalCode>(reader->Byte());
   return refusal;
 }
 

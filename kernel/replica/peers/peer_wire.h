@@ -9,7 +9,7 @@
 // from a member whose data directory was emptied is never taken for a good one (reliability R4).
 //
 // Incarnation and start are random, and told to members only: who names one has been told it. A start of 0 is
-// not told; so is what is missing at the end of a body.
+// not told.
 #pragma once
 
 #include <cstdint>
@@ -36,7 +36,7 @@ enum class FrameKind : uint8_t {
   kPropose = 4,        // u64 term | u8 is configuration change | proposals
   kProposeResult = 5,  // u64 term | u64 proposal id | i32 code | u32 detail: refused by its leader
   kLeaseQuery = 6,     // u64 query id | u8 renew | i64 lease | version and caller, as in base/caller.h |
-                       // u64 Raft::confirmed_term(), which releases before 0.6 neither send nor read
+                       // u64 Raft::confirmed_term()
   kLeaseAnswer = 7,  // u64 query id | i64 ttl in s, -1: none | i64 granted ttl in s | u32 detail, if refused
   kSnapshotChunk = 8,  // see snapshot.h
   kSnapshotAck = 9,    // u64 snapshot index | u64 chunk | u8 ok
@@ -68,10 +68,11 @@ struct LogPosition {
 };
 inline constexpr uint64_t kIndexUnknown = UINT64_MAX;
 
-// The end of a hello, which release 0.1 neither sends nor reads. See service/cluster_upgrade.h.
+// The end of a hello. See service/cluster/cluster_upgrade.h.
 //   u32 supported | u32 bootstrapped with | u64 finalize after | u64 challenge | u64 confirms | u8 requests finalization |
-//   u32 request capacity, which releases before cluster version 6 do not send
-// A later release may append fields.
+//   u32 request capacity
+// A later release may append fields. The report of a release below the floor may be shorter or absent. Its hello is still
+// decoded, so that the member can name the remedy.
 struct VersionReport {
   uint32_t supported = 0;          // The newest cluster version that the sender supports.
   uint32_t bootstrapped_with = 0;  // See Self.
@@ -97,22 +98,16 @@ struct Hello {
   bool is_damaged = false;   // The sender's state is not to be trusted: damage.h.
   bool is_partial = false;   // It has none: it waits for a snapshot.
   bool is_volatile = false;  // Its store keeps nothing over a restart.
-  // Release 0.3.0 sets neither of these, so it is never refused and never causes a refusal.
   bool stores_clear_text = false;
   bool refuses_clear_members = false;
-  bool is_format_1 =
-      false;  // Set by DecodeHello(): it ends after the members, as in builds with store format 1.
-  std::optional<VersionReport> versions;
+  VersionReport versions = {.supported = kClusterVersionNewest};
 };
 void EncodeHello(const Hello& hello, std::string* out);
 std::optional<Hello> DecodeHello(Reader* reader);
 
 // The receiver is not to take part under this id.
 //   bytes reason | u64 incarnation | u64 start | u8 lost data | u8 code
-// Release 0.1 sends no code and ignores it. It searches the text instead, which must keep the phrases below.
 enum class RefusalCode : uint8_t { kOther = 0, kRemoved = 1, kDataDirectoryReplaced = 2, kVersionTooOld = 3 };
-inline constexpr char kRemovedPhrase[] = "was removed from the cluster";
-inline constexpr char kDataDirectoryReplacedPhrase[] = "comes with another data directory than before";
 struct Refusal {
   std::string reason;
   uint64_t incarnation = 0, start = 0;  // Whom it is meant for: others have had this id before, or claim it.

@@ -58,27 +58,26 @@ TEST(PeerWire, HelloRoundTrips) {
   EXPECT_FALSE(hello->joins);
 }
 
-// What was added at the end may be missing, but not half of it.
-TEST(PeerWire, HelloWithoutItsEndIsReadable) {
-  std::string bytes;
-  EncodeHello(SomeHello(), &bytes);
-  const size_t end_bytes = 4 * 8 + 1;
+// Without its whole report, a hello can only stand for a release below the floor.
+TEST(PeerWire, AShortHelloNamesAnOldReleaseOrIsDropped) {
+  constexpr size_t kReportBytes = 37;
+  for (const uint32_t supported : {kClusterVersionFloor - 1, kClusterVersionFloor}) {
+    Hello sent = SomeHello();
+    sent.versions = {.supported = supported, .request_capacity_bytes = 1234};
+    std::string bytes;
+    EncodeHello(sent, &bytes);
+    Reader whole(bytes);
+    EXPECT_EQ(DecodeHello(&whole).value().versions.request_capacity_bytes, 1234u);
 
-  for (size_t cut = 1; cut <= bytes.size(); ++cut) {
-    Reader reader(std::string_view(bytes).substr(0, bytes.size() - cut));
-    EXPECT_EQ(DecodeHello(&reader).has_value(), cut == end_bytes) << cut;
+    for (size_t cut = 1; cut <= bytes.size(); ++cut) {
+      Reader reader(std::string_view(bytes).substr(0, bytes.size() - cut));
+      const std::optional<Hello> hello = DecodeHello(&reader);
+      const bool has_version = cut <= kReportBytes - sizeof supported;
+      ASSERT_EQ(hello.has_value(), has_version ? supported < kClusterVersionFloor : cut <= kReportBytes) << cut;
+      if (!hello.has_value()) continue;
+      EXPECT_EQ(hello->versions.supported, has_version ? supported : kClusterVersionOldest) << cut;
+    }
   }
-}
-
-TEST(PeerWire, HelloOfAnOlderReleaseHasNoRequestCapacity) {
-  Hello hello = SomeHello();
-  hello.versions = VersionReport{.supported = 6, .request_capacity_bytes = 1234};
-  std::string bytes;
-  EncodeHello(hello, &bytes);
-
-  Reader whole(bytes), older(std::string_view(bytes).substr(0, bytes.size() - 4));
-  EXPECT_EQ(DecodeHello(&whole).value().versions.value().request_capacity_bytes, 1234u);
-  EXPECT_EQ(DecodeHello(&older).value().versions.value().request_capacity_bytes, 0u);
 }
 
 TEST(PeerWire, HelloWithAFalseCountIsRefused) {
@@ -92,7 +91,6 @@ TEST(PeerWire, HelloWithAFalseCountIsRefused) {
   }
 }
 
-// One that does not say whom it is meant for is meant for nobody: incarnations and starts are never 0.
 TEST(PeerWire, RefusalNamesWhomItIsMeantFor) {
   std::string bytes, bare;
   EncodeRefusal({.reason = "why", .incarnation = 8, .start = 9, .lost_data = true}, &bytes);
@@ -106,30 +104,20 @@ TEST(PeerWire, RefusalNamesWhomItIsMeantFor) {
   EXPECT_EQ(refusal->incarnation, 8u);
   EXPECT_EQ(refusal->start, 9u);
   EXPECT_TRUE(refusal->lost_data);
-  ASSERT_TRUE(nobodys.has_value());
-  EXPECT_EQ(nobodys->incarnation, 0u);
+  EXPECT_FALSE(nobodys.has_value());
 }
 
-RefusalCode CodeOf(const Refusal& refusal, bool is_from_release_0_1) {
+RefusalCode CodeOf(const Refusal& refusal) {
   std::string bytes;
   EncodeRefusal(refusal, &bytes);
-  if (is_from_release_0_1) bytes.pop_back();
   Reader reader(bytes);
   return DecodeRefusal(&reader).value().code;
 }
 
 TEST(PeerWire, TheCodeOfARefusalDecidesWhateverItsTextSays) {
-  EXPECT_EQ(CodeOf({.reason = "reworded", .code = RefusalCode::kRemoved}, false), RefusalCode::kRemoved);
-  EXPECT_EQ(CodeOf({.reason = "member 1 was removed from the cluster"}, false), RefusalCode::kOther);
-  EXPECT_EQ(ToFailureReason(CodeOf({.code = static_cast<RefusalCode>(200)}, false)), FailureReason::kOther);
-}
-
-TEST(PeerWire, RefusalsOfRelease01AreUnderstood) {
-  EXPECT_EQ(CodeOf({.reason = "member 1 was removed from the cluster; to take part again"}, true),
-            RefusalCode::kRemoved);
-  EXPECT_EQ(CodeOf({.reason = "member 1 comes with another data directory than before: the old one"}, true),
-            RefusalCode::kDataDirectoryReplaced);
-  EXPECT_EQ(CodeOf({.reason = "its log reaches to entry 1 in term 1"}, true), RefusalCode::kOther);
+  EXPECT_EQ(CodeOf({.reason = "reworded", .code = RefusalCode::kRemoved}), RefusalCode::kRemoved);
+  EXPECT_EQ(CodeOf({.reason = "member 1 was removed from the cluster"}), RefusalCode::kOther);
+  EXPECT_EQ(ToFailureReason(CodeOf({.code = static_cast<RefusalCode>(200)})), FailureReason::kOther);
 }
 
 }  // namespace

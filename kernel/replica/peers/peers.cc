@@ -2,6 +2,7 @@
 #include "kernel/replica/peers/peers.h"
 
 #include <algorithm>
+#include <format>
 #include <utility>
 #include <vector>
 
@@ -62,7 +63,7 @@ bool Peers::CheckSender(const FrameHeader& header) {
   if (parts_.roster->applied().IsRemoved(header.from)) {
     if (!parts_.farewells->MayLeave(header.from)) return false;
     Refuse(header, RefusalCode::kRemoved,
-           "member " + HexId(header.from) + " " + kRemovedPhrase +
+           "member " + HexId(header.from) + " was removed from the cluster"
                ". To rejoin, add it with `keywayctl member add`, then start it with an empty data directory "
                "and [cluster] state = \"existing\". With state = \"auto\", a restart is enough");
     return false;
@@ -78,7 +79,7 @@ bool Peers::CheckSender(const FrameHeader& header) {
   if (parts_.self->config.policy.start.is_auto && parts_.raft != nullptr && parts_.raft->last_index() == 0)
     return false;
   Refuse(header, RefusalCode::kDataDirectoryReplaced,
-         "member " + HexId(header.from) + " " + kDataDirectoryReplacedPhrase +
+         "member " + HexId(header.from) + " comes with another data directory than before"
              ": the previous directory was emptied or replaced. The member may have lost votes and "
              "acknowledged writes, so it cannot rejoin under this ID. Check that [node] data_dir is correct "
              "and that its disk is mounted. If the member was restored or bootstrapped again, keep its data, and see "
@@ -185,10 +186,8 @@ Hello Peers::MakeHello(uint64_t peer) const {
   hello.is_volatile = parts_.self->has_volatile_store;
   hello.stores_clear_text = parts_.self->config.policy.start.stores_clear_text;
   hello.refuses_clear_members = parts_.self->config.policy.start.refuses_clear_members;
-  if (parts_.self->supported_version > kClusterVersionOldest) {
-    hello.versions = OwnReport();
-    if (is_confirming_) hello.versions->confirms = VersionsOf(peer).report.challenge;
-  }
+  hello.versions = OwnReport();
+  if (is_confirming_) hello.versions.confirms = VersionsOf(peer).report.challenge;
   return hello;
 }
 
@@ -294,23 +293,22 @@ void Peers::OnHello(const FrameHeader& header, Reader* reader) {
 
 // Records the sender's report, and returns whether its release may take part in this cluster.
 bool Peers::CheckVersions(const FrameHeader& header, const Hello& hello, bool is_proven) {
-  if (hello.is_format_1 && header.start == 0) {
-    Ignore(
-        header,
-        "the sender runs a build with store format 1, which cannot take part in a rolling upgrade. Stop all "
-        "members, then start all of them with this release");
-    return false;
-  }
-  const VersionReport report = hello.versions.value_or(VersionReport{.supported = kClusterVersionOldest});
+  const VersionReport& report = hello.versions;
   const uint32_t needed = parts_.roster->applied().version();
   const bool is_too_old = report.supported < needed;
   if (is_proven) {
     Acquaintance& peer = acquaintances_[header.from];
     peer.versions = report;
     peer.are_versions_current = !hello.joins && !is_too_old;
-    has_finalization_request_ = has_finalization_request_ || report.requests_finalization;
+    // A request for an earlier process may have been meant for the previous release, and so for a lower version.
+    has_finalization_request_ |= report.requests_finalization && hello.your_start == parts_.self->start;
   }
-  if (!is_too_old) return true;
+  if (!is_too_old) {
+    if (report.supported >= parts_.self->config.policy.release.floor_version) return true;
+    // A refusal would stop the sender, whose cluster may be healthy. ClusterUpgrade stops this member instead.
+    Ignore(header, std::format("the sender runs a release that supports only cluster version {}", report.supported));
+    return false;
+  }
   Refuse(header, RefusalCode::kVersionTooOld,
          "member " + HexId(header.from) + " runs a release that supports cluster version " +
              std::to_string(report.supported) + ", but the cluster has finalized version " +
@@ -323,6 +321,14 @@ Peers::Versions Peers::VersionsOf(uint64_t peer) const {
   const auto at = acquaintances_.find(peer);
   if (at == acquaintances_.end()) return {};
   return {at->second.versions, at->second.are_versions_current && at->second.connected_ms != 0};
+}
+
+uint64_t Peers::FindMemberBelowFloor() const {
+  for (const uint64_t id : parts_.roster->PeerIds()) {
+    const auto [report, is_current] = VersionsOf(id);
+    if (is_current && report.supported < parts_.self->config.policy.release.floor_version) return id;
+  }
+  return 0;
 }
 
 VersionReport Peers::OwnReport() const {
@@ -344,7 +350,7 @@ void Peers::RequestFinalization() {
   if (leader == 0 || leader == parts_.self->identity.member_id) return;
   Hello hello = MakeHello(leader);
   hello.your_start = acquaintances_[leader].start();
-  if (hello.versions.has_value()) hello.versions->requests_finalization = true;
+  hello.versions.requests_finalization = true;
   Send(leader, hello);
 }
 

@@ -105,6 +105,8 @@ class Peers {
     bool is_current = false;  // The connection has been up since that hello.
   };
   Versions VersionsOf(uint64_t peer) const;
+  // Returns a connected member that has proven its identity and runs a release below the floor, or 0.
+  uint64_t FindMemberBelowFloor() const;
   VersionReport OwnReport() const;
   // Asks every member to return `challenge` in a hello.
   void SendChallenge(uint64_t challenge);

@@ -58,30 +58,58 @@ TEST_F(PeersTest, HearsAMemberOnceItHasShownWhoItIs) {
 
 TEST_F(PeersTest, AMemberThatIsRolledBackStopsCountingAsUpgraded) {
   peers_.OnConnection(2, true);
-  Hello upgraded = Knowing();
-  upgraded.versions = VersionReport{.supported = 2};
-  Hear(From(2, FrameKind::kHello), upgraded);
-  EXPECT_EQ(peers_.VersionsOf(2).report.supported, 2u);
+  Hello hello = Knowing();
+  Hear(From(2, FrameKind::kHello), hello);
+  EXPECT_EQ(peers_.VersionsOf(2).report.supported, kClusterVersionNewest);
   EXPECT_TRUE(peers_.VersionsOf(2).is_current);
 
   peers_.OnConnection(2, false);
   peers_.OnConnection(2, true);
   EXPECT_FALSE(peers_.VersionsOf(2).is_current);
 
-  Hear(From(2, FrameKind::kHello, 12, 78), Knowing());
-  EXPECT_EQ(peers_.VersionsOf(2).report.supported, 1u);
+  hello.versions.supported = kClusterVersionFloor;
+  Hear(From(2, FrameKind::kHello, 12, 78), hello);
+  EXPECT_EQ(peers_.VersionsOf(2).report.supported, kClusterVersionFloor);
+  EXPECT_EQ(peers_.FindMemberBelowFloor(), 0u);
 }
 
-TEST_F(PeersTest, AMemberOfStoreFormat1IsNotHeard) {
-  std::string body;
-  PutFixed64(&body, 11);
-  PutFixed32(&body, 0);
-  for (int i = 0; i < 2; ++i) {
-    Reader reader(body);
-    peers_.OnHello(From(2, FrameKind::kHello, 12, 0), &reader);
-    member_.Run();
+TEST_F(PeersTest, AMemberBelowTheFloorIsNeitherHeardNorRefused) {
+  peers_.OnConnection(2, true);
+  Sent();
+  Hello hello = Knowing();
+  hello.versions.supported = kClusterVersionFloor - 1;
+  for (int i = 0; i < 2; ++i) Hear(From(2, FrameKind::kHello), hello);
+
+  EXPECT_TRUE(Sent().empty());
+  EXPECT_FALSE(peers_.IsHeard(From(2)));
+  EXPECT_EQ(peers_.FindMemberBelowFloor(), 2u);
+  peers_.OnConnection(2, false);
+  EXPECT_EQ(peers_.FindMemberBelowFloor(), 0u);
+}
+
+TEST_F(PeersTest, OnlyAProvenMemberCountsAsBelowTheFloor) {
+  const VersionReport old = {.supported = kClusterVersionFloor - 1};
+  for (const uint64_t id : {2, 9}) {
+    peers_.OnConnection(id, true);
+    Hear(From(id, FrameKind::kHello), {.versions = old});
   }
-  EXPECT_FALSE(peers_.IsHeard(From(2, FrameKind::kRaft, 12, 0)));
+  Hello joining = Knowing();
+  joining.joins = true;
+  joining.versions = old;
+  Hear(From(2, FrameKind::kHello), joining);
+
+  EXPECT_EQ(peers_.FindMemberBelowFloor(), 0u);
+}
+
+TEST_F(PeersTest, ARequestToFinalizeCountsOnlyForTheProcessThatItNames) {
+  Hello hello = Knowing();
+  hello.versions.requests_finalization = true;
+  Hear(From(2, FrameKind::kHello), hello);
+  EXPECT_TRUE(peers_.TakeFinalizationRequest());
+
+  hello.your_start ^= 2;
+  Hear(From(2, FrameKind::kHello), hello);
+  EXPECT_FALSE(peers_.TakeFinalizationRequest());
 }
 
 // Ids stand in every reply to a client.

@@ -6,7 +6,7 @@
 //   u64 term of the leader | u64 chunk number | u8 flags | bytes applied | u32 crc32c of the rest |
 //   items: u8 table | bytes key | bytes value
 //
-// With each tick, the sender also reports its estimate of the snapshot's size in a frame that older releases ignore.
+// With each tick, the sender also reports its estimate of the snapshot's size in a frame of its own.
 //
 // `applied` (store_format.h) names the point of the log that the snapshot stands for, and its cluster version, which is
 // the version of the stream. The fields up to the items stay the same in all versions. Tables come in
@@ -37,7 +37,7 @@ inline constexpr uint64_t kSnapshotWriting =
     UINT64_MAX - 1;  // The engine has the chunk in hand: do not give up.
 inline constexpr uint64_t kSnapshotDamaged = UINT64_MAX - 2;  // It is not what its own digest says.
 // The receiver's disk cannot hold the snapshot beside its data. It repeats this while it waits. Only a receiver that has
-// sent it gets kChunkMayDiscard, which older releases would misread.
+// sent it gets kChunkMayDiscard.
 inline constexpr uint64_t kSnapshotNoSpace = UINT64_MAX - 3;
 inline constexpr uint64_t kSnapshotWaitEnded = UINT64_MAX - 4;  // That receiver wants a new transfer.
 inline constexpr uint64_t kSnapshotNoSpaceEveryMs = 1000;

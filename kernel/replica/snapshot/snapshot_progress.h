@@ -20,7 +20,7 @@ class SnapshotProgress {
 
   // `total_bytes` is 0 if it is unknown. Phase::kNone ends the reports.
   void Begin(Phase phase, uint64_t total_bytes = 0);
-  // Takes the sender's estimate, which older releases do not send.
+  // Takes the sender's estimate.
   void SetEstimate(uint64_t total_bytes);
   void Add(uint64_t bytes);
   void Tick();

@@ -118,7 +118,7 @@ uint64_t SnapshotSender::EstimateBytes(const SnapshotReader& reader) const {
 }
 
 void SnapshotSender::SendSize(uint64_t peer, const Transfer& transfer) const {
-  if (transfer.estimated_bytes == 0 || transfer.applied.cluster_version < kFeatureMemberReports.cluster_version) return;
+  if (transfer.estimated_bytes == 0) return;
   std::string head = port_->Frame(FrameKind::kSnapshotSize, peer);
   PutFixed64(&head, transfer.index());
   PutFixed64(&head, transfer.estimated_bytes);

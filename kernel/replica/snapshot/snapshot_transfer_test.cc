@@ -379,7 +379,6 @@ TEST_F(SnapshotTransfer, TheReceiverReportsItsProgress) {
   const auto read = [this](const std::string& name) {
     return *follower_.registry.Gauge("keyway_snapshot_" + name, "");
   };
-  applied_.cluster_version = kFeatureMemberReports.cluster_version;
   Store();
   const mvcc::RecordTotals bound = leader_.state.mvcc->BoundRecords().value_or(mvcc::RecordTotals());
   leader_.store.tables[kTableMeta][std::string(kMetaRecordSizes)] =

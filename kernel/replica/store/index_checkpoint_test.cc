@@ -36,7 +36,7 @@ struct CheckpointedMember {
   explicit CheckpointedMember(const CoreConfig& config) : member(1, config) {
     member.state.mvcc =
         std::make_unique<mvcc::Mvcc>(mvcc::Options{.index_fanout = 4}, member.state.leases.get());
-    member.state.members.RaiseVersion(kFeatureIndexCheckpoints.cluster_version);
+    member.state.members.RaiseVersion(std::to_underlying(ReplayGate::kIndexCheckpoints));
   }
 
   void Start(MemoryStore::Tables tables, const Applied& applied) {

@@ -93,7 +93,7 @@ void IndexCheckpointWriter::PublishBase() {
 
 bool IndexCheckpointWriter::IsEnabled() const {
   return self_->config.index_checkpoint_after != 0 && !self_->has_volatile_store &&
-         state_->members.IsActive(kFeatureIndexCheckpoints);
+         state_->members.HasPassed(ReplayGate::kIndexCheckpoints);
 }
 
 bool IndexCheckpointWriter::wants_store() const {

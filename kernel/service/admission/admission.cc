@@ -15,7 +15,6 @@ Outcome Admission::CheckSize(size_t bytes) const {
   const Self& self = *parts_.self;
   if (bytes > self.config.request_bytes_max) return Failure(KW_DETAIL_REQUEST_TOO_LARGE);
   if (bytes <= kRequestBytesBase) return {};
-  if (!parts_.state->members.IsActive(kFeatureLargeRequests)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
   for (const auto& [id, member] : parts_.state->members.members()) {
     const size_t capacity_bytes = id == self.identity.member_id
                                       ? self.config.request_capacity_bytes

@@ -287,6 +287,14 @@ bool Availability::NeedsOwnUsers(const kw_request& request, const Verb& verb) co
   return IsNeededInOutage(request) ? ExpectsConfirmation() : MayHaveOldUsers();
 }
 
+// Diagnosis, a failover and local maintenance must work while the version cannot rise. So must a read that saves the keys
+// of a damaged member.
+bool Availability::NeedsFloor(const kw_request& request, const Verb& verb) const {
+  if (IsReport(request) || IsNeededInOutage(request)) return false;
+  if (!IsServedLocally(request, verb)) return true;
+  return verb.is_of_keys && request.caller.kind != KW_CALLER_INTERNAL && HasIntactState();
+}
+
 bool Availability::NeedsCluster(const kw_request& request, const Verb& verb) const {
   if (!IsServedLocally(request, verb)) return true;
   const bool is_seeking_leader = parts_.raft->leader() == 0 && ExpectsConfirmation();
@@ -346,8 +354,7 @@ bool Availability::IsStatusOutdated() const {
 
 bool Availability::RefusesWatch(bool is_redirectable) const {
   if (parts_.self->awaits_data || parts_.self->awaits_auth || reason() == KW_IMPAIRED_FENCED) return true;
-  if (MayHaveOldUsers() && (parts_.self->failed() || (is_redirectable && !ExpectsConfirmation())))
-    return true;
+  if (HoldsWatches() && (parts_.self->failed() || (is_redirectable && !ExpectsConfirmation()))) return true;
   return is_redirectable && !CanServe() && !MayAwaitElection(reason());
 }
 

@@ -3,8 +3,8 @@
 // Availability holds the one state that says whether this member should serve clients, and why not (KW_IMPAIRED_).
 // Requests, watches, health checks and Status all follow it. See docs/concepts/failure-modes.md.
 //
-// Members also tell the leader how they are, in two fields of a heartbeat's response that Raft and older releases ignore:
-// `index` is the KW_IMPAIRED_ constant, and `hint` is the slowness plus one. In a heartbeat, they ignore `forced`, with which
+// Members also tell the leader how they are, in two fields of a heartbeat's response that Raft ignores:
+// `index` is the KW_IMPAIRED_ constant, and `hint` is the slowness plus one. In a heartbeat, it ignores `forced`, with which
 // the leader says that authentication is off.
 //
 // The class belongs to the core thread.
@@ -32,7 +32,8 @@ struct Verb;
 
 struct PeerHealth {
   bool is_impaired = false;
-  std::optional<uint64_t> slowness;  // The host's policy defines its scale. Older releases report none.
+  std::optional<uint64_t>
+      slowness;  // The host's policy defines its scale. It is absent until the first report.
 };
 
 class Availability {
@@ -89,9 +90,13 @@ class Availability {
   [[nodiscard]] bool MayHaveOldUsers() const { return !is_confirmed_ && NeedsConfirmation(); }
   // Returns whether that is likely to end soon. Logins and diagnosis wait only that long, because an outage needs them.
   [[nodiscard]] bool ExpectsConfirmation() const;
-  // Returns whether the request has to wait for the confirmation. Other requests are authorized on a newer state anyway.
+  // Returns whether the request has to wait for the confirmation, or for the cluster version to reach the floor.
   [[nodiscard]] bool AwaitsConfirmation(const kw_request& request, const Verb& verb) const {
-    return !is_confirmed_ && NeedsOwnUsers(request, verb);
+    return (!is_confirmed_ && NeedsOwnUsers(request, verb)) || (IsBelowFloor() && NeedsFloor(request, verb));
+  }
+  // Returns whether a new watch has to wait for either of these.
+  [[nodiscard]] bool HoldsWatches() const {
+    return MayHaveOldUsers() || (IsBelowFloor() && HasIntactState());
   }
   [[nodiscard]] bool RefusesWatch(bool is_redirectable) const;
   // Returns whether the open watches of this kind must end in this tick.
@@ -99,7 +104,7 @@ class Availability {
 
   [[nodiscard]] PeerHealth GetPeerHealth(uint64_t peer) const;
   // Returns the index up to which this member and all that it hears have applied the log and can take more. A member
-  // whose store is far behind counts as 0. Members of older releases report nothing, and do not count.
+  // whose store is far behind counts as 0.
   [[nodiscard]] uint64_t FindSlowestAppliedIndex() const;
   void set_slowness(uint64_t slowness) { slowness_ = slowness; }
 
@@ -120,6 +125,13 @@ class Availability {
   [[nodiscard]] uint64_t GetAbsorbedIndex() const;
   [[nodiscard]] bool HasLeader() const;
   [[nodiscard]] bool IsCutOff() const;
+  [[nodiscard]] bool IsBelowFloor() const {
+    return parts_.self->IsBelowFloor(parts_.state->members) && parts_.raft != nullptr;
+  }
+  [[nodiscard]] bool HasIntactState() const {
+    return !parts_.state->is_partial && parts_.self->node.corrupt == 0;
+  }
+  [[nodiscard]] bool NeedsFloor(const kw_request& request, const Verb& verb) const;
   [[nodiscard]] bool NeedsConfirmation() const;
   [[nodiscard]] bool NeedsOwnUsers(const kw_request& request, const Verb& verb) const;
   [[nodiscard]] bool NeedsCluster(const kw_request& request, const Verb& verb) const;

@@ -2,29 +2,22 @@
 #include "kernel/service/cluster/cluster_upgrade.h"
 
 #include <algorithm>
+#include <format>
 #include <utility>
 
-#include "kernel/base/limits.h"
-#include "kernel/service/verbs.h"
 #include "kernel/state/proposal.h"
 
 namespace keyway::core {
 namespace {
 
+// These times are in election timeouts. Within the first, a cluster that has reached the floor refuses an old member.
+constexpr uint64_t kOldMemberElections = 3;
+constexpr uint64_t kFloorLogElections = 10;
+
 std::string NameMember(const Member& member) {
   // The text of an error has 240 bytes, and a name may be longer.
   constexpr size_t kNameBytesMax = 64;
   return member.name.empty() ? HexId(member.id) : member.name.substr(0, kNameBytesMax);
-}
-
-// Returns whether a checked request is a write that only the feature large-requests keeps out of the log.
-bool IsLargeWrite(const kw_request& request, const Self& self) {
-  if (request.kind != KW_REQ_TXN || self.config.request_bytes_max <= kRequestBytesBase) return false;
-  const Verb& verb = *VerbOf(request);
-  if (verb.only_reads(request)) return false;
-  std::string command;
-  verb.encode({self.identity.member_id, UINT64_MAX, request.caller}, request, Chosen(), &command);
-  return command.size() > kRequestBytesBase && command.size() <= self.config.request_bytes_max;
 }
 
 }  // namespace
@@ -88,7 +81,7 @@ uint64_t ClusterUpgrade::MsUntilDue(const Survey& survey) const {
 void ClusterUpgrade::NoteCommonVersion(const Survey& survey) {
   if (std::exchange(common_version_, survey.common) == survey.common) return;
   common_since_ms_ = parts_.self->now_ms();
-  if (survey.common <= version() || survey.is_new_cluster) return;
+  if (survey.common <= std::max(version(), floor_version()) || survey.is_new_cluster) return;
   Log(parts_.self->logger, KW_LOG_INFO, "upgrade_ready",
       {{"cluster_version", version()},
        {"target_version", survey.common},
@@ -119,8 +112,8 @@ void ClusterUpgrade::AnswerVersions(Answer answer) const {
   }
   versions->members = members;
 
-  auto* const features = arena.NewArray<kw_feature>(parts_.self->config.policy.features.size());
-  for (const Feature& feature : parts_.self->config.policy.features) {
+  auto* const features = arena.NewArray<kw_feature>(std::size(kFeatures));
+  for (const Feature& feature : kFeatures) {
     features[versions->feature_count++] = {arena.CopyOf(feature.name), feature.cluster_version, 0};
   }
   versions->features = features;
@@ -157,27 +150,6 @@ void ClusterUpgrade::AnswerWaiters() {
   std::erase_if(waiters_, [](const Waiter& waiter) { return !waiter.answer; });
 }
 
-const Feature* ClusterUpgrade::FindInactiveFeature(const kw_request& request) const {
-  if (request.caller.kind == KW_CALLER_EXTERNAL && !parts_.state->members.IsActive(kFeatureExternalRoles)) {
-    return &kFeatureExternalRoles;
-  }
-  if (version() >= parts_.self->supported_version) return nullptr;
-  if (!parts_.state->members.IsActive(kFeatureLargeRequests) && IsLargeWrite(request, *parts_.self)) {
-    return &kFeatureLargeRequests;
-  }
-  for (const Feature& feature : parts_.self->config.policy.features) {
-    if (feature.request_kind == request.kind && !parts_.state->members.IsActive(feature)) return &feature;
-  }
-  return nullptr;
-}
-
-void ClusterUpgrade::RefuseInactive(const Feature& feature, Answer answer) const {
-  answer.Fail(Failure(KW_DETAIL_FEATURE_NOT_ACTIVE),
-              "the feature " + std::string(feature.name) + " needs cluster version " +
-                  std::to_string(feature.cluster_version) + ", but the cluster is at version " +
-                  std::to_string(version()) + ". Upgrade all members, then run `keywayctl cluster finalize`");
-}
-
 // ---- finalization ----------------------------------------------------------------------------------------
 
 void ClusterUpgrade::Step() {
@@ -191,6 +163,11 @@ void ClusterUpgrade::Step() {
   is_new_cluster_ = state == KW_UPGRADE_SCHEDULED && survey.is_new_cluster;
   if (is_new_cluster_ && parts_.raft->leader() != 0)
     finalizing_until_ms_ = std::min(finalizing_until_ms_, parts_.self->now_ms() + 2 * election_ms());
+  if (version() < floor_version()) {
+    if (parts_.raft->committed_in_term() && parts_.peers->FindMemberBelowFloor() == 0)
+      ProposeVersion(floor_version());
+    return;
+  }
   const bool is_possible = state == KW_UPGRADE_SCHEDULED || state == KW_UPGRADE_MANUAL;
   if (!is_possible || !parts_.raft->committed_in_term()) {
     challenge_ = 0;
@@ -210,11 +187,14 @@ void ClusterUpgrade::StepAsLeader(const Survey& survey, bool is_requested) {
     next_round_ms_ = now_ms + election_ms();
     parts_.peers->SendChallenge(challenge_);
   }
-  if (challenge_ == 0 || !HaveAllConfirmed()) return;
+  if (challenge_ != 0 && HaveAllConfirmed() && ProposeVersion(survey.common)) challenge_ = 0;
+}
+
+// Raft refuses the entry while another configuration entry is pending. A later step then sees the result of that one.
+bool ClusterUpgrade::ProposeVersion(uint32_t version) {
   std::string command;
-  EncodeClusterVersionProposal(survey.common, &command);
-  // Raft refuses it while a membership change is pending. The next step then surveys the new membership.
-  if (raft.ProposeConfiguration(SharedBytes::Copy(command)) != 0) challenge_ = 0;
+  EncodeClusterVersionProposal(version, &command);
+  return parts_.raft->ProposeConfiguration(SharedBytes::Copy(command)) != 0;
 }
 
 bool ClusterUpgrade::HaveAllConfirmed() const {
@@ -226,12 +206,13 @@ bool ClusterUpgrade::HaveAllConfirmed() const {
 }
 
 // Hellos may be lost, so this repeats them once in each election timeout.
-void ClusterUpgrade::Tick() {
+void ClusterUpgrade::Tick(bool is_caught_up) {
   Set(version_gauge_, version());
+  if (version() < floor_version()) StopIfMemberIsBelowFloor(is_caught_up);
   const Self& self = *parts_.self;
   if (self.ticks % self.config.election_ticks != 0) return;
   if (!waiters_.empty()) parts_.peers->RequestFinalization();
-  if (self.config.policy.features.empty()) return;
+  if (version() < floor_version()) AskLeaderForFloor(is_caught_up);
   for (const auto& [id, member] : parts_.state->members.members()) {
     const auto [report, is_current] = VersionsOf(id);
     // A member that is too old answers with a hello, and is then refused.
@@ -243,6 +224,38 @@ void ClusterUpgrade::Tick() {
 void ClusterUpgrade::Close() {
   is_closed_ = true;
   parts_.peers->StopConfirming();
+}
+
+// ---- the floor -------------------------------------------------------------------------------------------
+
+void ClusterUpgrade::StopIfMemberIsBelowFloor(bool is_caught_up) {
+  const uint64_t member = parts_.peers->FindMemberBelowFloor();
+  // The rest of the leader's log may raise the version.
+  const bool is_catching_up = parts_.raft->leader() != 0 && !is_caught_up;
+  old_member_ticks_ = member == 0 || is_catching_up ? 0 : old_member_ticks_ + 1;
+  if (old_member_ticks_ <= kOldMemberElections * parts_.self->config.election_ticks) return;
+  parts_.self->Fail(
+      std::format(
+          "member {} runs a release that supports only cluster version {}, and this release works only with "
+          "members that support version {}. Upgrade all members to Keyway 0.8 and run `keywayctl cluster "
+          "finalize` first, or stop all members and start them with this release. Keep the data directories",
+          HexId(member), VersionsOf(member).report.supported, floor_version()),
+      FailureReason::kFormatTooNew);
+}
+
+// A leader of this release is never asked. It would finalize its own version, and so end the way back.
+void ClusterUpgrade::AskLeaderForFloor(bool is_caught_up) {
+  const auto [leader, is_current] = VersionsOf(parts_.raft->leader());
+  if (!is_caught_up || is_closed_ || !is_current || leader.supported != floor_version()) return;
+  parts_.peers->RequestFinalization();
+  if (++floor_requests_ % kFloorLogElections != 0) return;
+  Log(parts_.self->logger, KW_LOG_WARN, "upgrade_required",
+      {{"reason", std::format("the cluster is at version {}, and this release serves clients only from "
+                              "version {} on. The leader "
+                              "runs the previous release, which finalizes only while all members run. Start "
+                              "or remove the members "
+                              "that are down, or upgrade the leader",
+                              version(), floor_version())}});
 }
 
 }  // namespace keyway::core

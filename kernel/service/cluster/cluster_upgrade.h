@@ -13,6 +13,13 @@
 // returned the challenge within one election timeout and is still connected. Appending that proposal is the point of no
 // return. It is a configuration entry, so no member can be added between the confirmation and the entry.
 //
+// Data below the floor (kClusterVersionFloor) cannot be raised locally, because the members stop at different entries
+// and the version decides how an entry is applied. Until the floor is reached, Availability holds the clients' requests:
+//   - A leader proposes the floor at once. It waits for no absent member, because a quorum that supports the floor has
+//     elected it: Peers hears no member that does not.
+//   - A follower asks a leader of the previous release to finalize, which can reach no other version than the floor.
+//   - A member that is in contact with a release below the floor does neither, and stops itself.
+//
 // The class belongs to the core thread.
 #pragma once
 
@@ -47,11 +54,6 @@ class ClusterUpgrade {
   // Answers KW_REQ_FINALIZE_UPGRADE once this member has applied the new version.
   void Finalize(Answer answer);
 
-  // Returns the feature that `request` needs and that is not active yet, or null.
-  const Feature* FindInactiveFeature(const kw_request& request) const;
-  // Fails a request that needs `feature`.
-  void RefuseInactive(const Feature& feature, Answer answer) const;
-
   // Returns whether a new cluster is being raised to its members' version. The leader may fail to do that, so this is
   // true for at most two election timeouts after a leader is known.
   [[nodiscard]] bool IsFinalizingNewCluster() const {
@@ -65,7 +67,8 @@ class ClusterUpgrade {
 
   // Runs in every turn that may have changed the reports, the membership or the time.
   void Step();
-  void Tick();
+  // `is_caught_up` says that this member has applied everything that was committed before its start.
+  void Tick(bool is_caught_up);
   // This process is stopping, perhaps for a rollback. It confirms and proposes nothing from now on.
   void Close();
 
@@ -86,6 +89,7 @@ class ClusterUpgrade {
   };
 
   uint32_t version() const { return parts_.state->members.version(); }
+  uint32_t floor_version() const { return parts_.self->config.policy.release.floor_version; }
   uint64_t election_ms() const;
   Peers::Versions VersionsOf(uint64_t member) const;
   Survey SurveyMembers() const;
@@ -96,6 +100,9 @@ class ClusterUpgrade {
   void AnswerWaiters();
   void StepAsLeader(const Survey& survey, bool is_requested);
   bool HaveAllConfirmed() const;
+  bool ProposeVersion(uint32_t version);
+  void StopIfMemberIsBelowFloor(bool is_caught_up);
+  void AskLeaderForFloor(bool is_caught_up);
 
   const Parts parts_;
   uint64_t* const version_gauge_;
@@ -107,7 +114,9 @@ class ClusterUpgrade {
   std::vector<Answer> held_;
   uint64_t challenge_ = 0;  // It is 0 while no confirmation round is under way.
   uint64_t challenge_term_ = 0;
-  uint64_t next_round_ms_ = 0;  // The current round ends then, and the next one may begin.
+  uint64_t next_round_ms_ = 0;     // The current round ends then, and the next one may begin.
+  uint64_t old_member_ticks_ = 0;  // For how long a member below the floor has kept this one from serving.
+  uint64_t floor_requests_ = 0;    // Sent to a leader of the previous release.
   bool is_closed_ = false;
 };
 

@@ -96,11 +96,9 @@ void JoinRequests::Tick() {
 bool JoinRequests::NeedsReply(const DiscoveryRequest& request) const {
   const Membership& members = parts_.state->members;
   if (members.IsRemoved(request.member_id)) return true;
-  const auto& sender = request.sender;
-  return sender.has_value() &&
-         (sender->has_no_data || sender->cluster_id != parts_.self->identity.cluster_id ||
-          members.Find(request.member_id) == nullptr ||
-          (!request.history.empty() && request.history != parts_.probe->EncodeOwnHistory()));
+  return request.sender.has_no_data || request.sender.cluster_id != parts_.self->identity.cluster_id ||
+         members.Find(request.member_id) == nullptr ||
+         (!request.history.empty() && request.history != parts_.probe->EncodeOwnHistory());
 }
 
 void JoinRequests::OnRequest(const DiscoveryRequest& request) {
@@ -113,12 +111,6 @@ void JoinRequests::OnRequest(const DiscoveryRequest& request) {
   if (is_from_member && request.challenge == requester->challenge) {
     parts_.probe->OnRequest(request);
     if (!parts_.self->fence.empty()) return;
-    // Only a notice fences release 0.4, and a notice needs the member's address.
-    if (request.history.empty() && members.IsRemoved(request.member_id) &&
-        parts_.raft->applied_epoch() != 0) {
-      parts_.farewells->Restore({.id = request.member_id, .peer_urls = request.peer_urls});
-      parts_.peers->Update();
-    }
   }
   DiscoveryReply reply;
   reply.nonce = request.nonce;
@@ -126,9 +118,8 @@ void JoinRequests::OnRequest(const DiscoveryRequest& request) {
   reply.state = DiscoveryReply::State::kInCluster;
   reply.cluster_id = parts_.self->identity.cluster_id;
   reply.responder = parts_.probe->Describe(request);
-  if (request.sender.has_value() && request.sender->reports_conflict &&
-      request.challenge == requester->challenge)
-    parts_.probe->ReportConflict(request.sender->cluster_id, request.peer_urls);
+  if (request.sender.reports_conflict && request.challenge == requester->challenge)
+    parts_.probe->ReportConflict(request.sender.cluster_id, request.peer_urls);
   const Member* const leader = members.Find(parts_.raft->leader());
   if (leader != nullptr && parts_.raft->role() != raft::Role::kLeader) reply.leader_urls = leader->peer_urls;
   if (!is_from_member) {
@@ -145,13 +136,6 @@ void JoinRequests::OnRequest(const DiscoveryRequest& request) {
 
 std::string JoinRequests::CheckPolicy(const DiscoveryRequest& request) const {
   const CoreConfig& config = parts_.self->config;
-  const Membership& members = parts_.state->members;
-  if (!members.IsActive(kFeatureAutoJoin)) {
-    return "the feature auto-join needs cluster version " + std::to_string(kFeatureAutoJoin.cluster_version) +
-           ", but the cluster is at version " + std::to_string(members.version()) +
-           ". Upgrade all members and run `keywayctl cluster finalize`, or add the node with `keywayctl "
-           "member add`";
-  }
   if (!config.policy.start.is_auto) {
     return "the leader admits nodes only if its own [cluster] state is \"auto\". Set that on all members, or "
            "add the node with `keywayctl member add`";
@@ -176,7 +160,7 @@ std::string JoinRequests::Judge(const DiscoveryRequest& request, Requester* requ
   if (parts_.state->is_partial || members.members().empty()) return "";
   const Member* old = members.FindByPeerUrls(request.peer_urls);
   const bool is_admitted = old != nullptr && parts_.incarnations->Of(old->id) == request.incarnation;
-  const bool is_clear = request.sender.has_value() && request.sender->stores_clear_text;
+  const bool is_clear = request.sender.stores_clear_text;
   if (is_clear && !is_admitted && parts_.peers->RefusesClearText(old == nullptr ? 0 : old->id))
     return kClearTextRefusal;
   if (old != nullptr && old->peer_urls == request.peer_urls) {
@@ -247,9 +231,8 @@ std::string JoinRequests::Admit(const DiscoveryRequest& request) {
   change.member.peer_urls = request.peer_urls;
   change.member.incarnation = request.incarnation;
   change.member.is_learner = true;
-  const bool has_sites = members.IsActive(kFeatureSites);
-  change.member.is_read_replica = request.is_read_replica || (!request.site.empty() && !has_sites);
-  if (has_sites) change.member.site = request.site;
+  change.member.is_read_replica = request.is_read_replica;
+  change.member.site = request.site;
   return ExplainChange(Propose(change), "the leader is adding the node as a learner");
 }
 

@@ -6,7 +6,7 @@
 //
 // Every member answers that the cluster exists. The leader also admits an empty node as a learner, after it has removed
 // any unreachable member with the same name or peer URL. It does so only if
-//   - its own state is "auto", and kFeatureAutoJoin is active;
+//   - its own state is "auto";
 //   - the transport authenticates peers, by certificates or by a token that is not public;
 //   - the node has returned a challenge that was sent to its peer URL;
 //   - the change passes the strict check of member_changes.h, which needs a quorum.

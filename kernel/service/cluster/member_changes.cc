@@ -23,6 +23,8 @@ Outcome MemberChanges::Propose(std::string_view proposal) {
   if (change.kind == ChangeKind::kAdmit && decoded.source.origin != parts_.self->identity.member_id) {
     return {KW_INVALID_ARGUMENT, KW_DETAIL_NONE};  // Only the leader has verified the node.
   }
+  // The change would be checked and applied by the rules of an older version. Its sender repeats it.
+  if (parts_.self->IsBelowFloor(parts_.state->members)) return Failure(KW_DETAIL_LEADER_CHANGED);
   raft::Raft& raft = *parts_.raft;
   const bool is_of_client =
       decoded.source.id != 0;  // Autopilot asks at each tick, and is always checked strictly.

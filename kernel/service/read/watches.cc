@@ -47,12 +47,12 @@ void Watches::Begin() {
 // ---- who may ---------------------------------------------------------------------------------------------
 
 bool Watches::MustHold(const kw_watch& watch) const {
-  return parts_.availability->MayHaveOldUsers() && watch.caller.kind != KW_CALLER_INTERNAL &&
+  return parts_.availability->HoldsWatches() && watch.caller.kind != KW_CALLER_INTERNAL &&
          !parts_.self->failed() && !parts_.availability->RefusesWatch(hub_->IsRedirectable(watch));
 }
 
 void Watches::Open(uint64_t id, const kw_watch& watch) {
-  if (!parts_.availability->MayHaveOldUsers()) OpenHeld();  // They were first.
+  if (!parts_.availability->HoldsWatches()) OpenHeld();  // They were first.
   if (!MustHold(watch)) return OpenNow(id, watch);
   const kw_caller& caller = watch.caller;
   HeldWatch& held = held_[id];
@@ -122,9 +122,6 @@ void Watches::OpenNow(uint64_t id, const kw_watch& watch) {
 
 Outcome Watches::PermissionOf(const kw_caller& caller, kw_slice key, kw_slice end) const {
   const State& state = *parts_.state;
-  if (caller.kind == KW_CALLER_EXTERNAL && !state.members.IsActive(kFeatureExternalRoles)) {
-    return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
-  }
   if (!state.users.is_enabled()) return {};
   if (auth::IsTokenAhead(state.users, caller)) return Failure(KW_DETAIL_INVALID_AUTH_TOKEN);
   return auth::Access(state.users, *state.leases,

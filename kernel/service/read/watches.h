@@ -39,7 +39,7 @@ class Watches {
   void Begin();
   // As WatchHub::Open(), for those who may read the keys. They are asked again whenever users or roles change.
   // A watch that a closed prefix refuses ends as compacted.
-  // While Availability::MayHaveOldUsers(), the watch is held, because many clients take a refusal as final. Without a
+  // While Availability::HoldsWatches(), the watch is held, because many clients take a refusal as final. Without a
   // leader, it ends with STOPPED after half a minute.
   void Open(uint64_t id, const kw_watch& watch);
   // Opens or refuses the held watches that need not wait any longer.

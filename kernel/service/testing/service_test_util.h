@@ -64,9 +64,14 @@ struct AskedRange : Asked<kw_range_request> {
 // A member with a service, and the order in which it does things.
 struct ServingMember : TestMember {
   explicit ServingMember(std::vector<raft::NodeId> voters = {1}, uint64_t id = 1, CoreConfig config = {})
-      : TestMember(id, std::move(config)) {
+      : TestMember(id, RemoveFloor(std::move(config))) {
     MakeRaft(std::move(voters));
     service.watches.Begin();
+  }
+  // The log then has only the entries that a test proposes. The simulator covers the floor.
+  static CoreConfig RemoveFloor(CoreConfig config) {
+    config.policy.release.floor_version = kClusterVersionOldest;
+    return config;
   }
   // One turn after the other, until nothing more happens by itself.
   void Run() {

@@ -363,6 +363,7 @@ TEST_F(UsersInService, TheLeaderAsksForTheRightToALeaseOfAnotherMember) {
   question.push_back(1);
   PutFixed64(&question, 7);
   PutCaller(ByUser("eve"), &question);
+  PutFixed64(&question, 0);
   member_.sent.Take();
 
   member_.Hear(FrameKind::kLeaseQuery, question);
@@ -437,24 +438,7 @@ TEST_F(UsersInService, AListOfManyUsersHoldsNoTurn) {
 
 // ---- external identities ---------------------------------------------------------------------------------
 
-TEST_F(UsersInService, AnExternalCallerIsRefusedUntilTheClusterVersionAllowsIt) {
-  const kw_caller admin = ByExternal("ada\0\0root\0"sv);
-  constexpr uint32_t kInactive = KW_DETAIL_FEATURE_NOT_ACTIVE;
-  member_.state.members.RaiseVersion(kFeatureExternalRoles.cluster_version - 1);
-
-  EXPECT_EQ(Do(admin, kPutSecret), kInactive);
-  OpenWatch(1, admin, "secret", "");
-  EXPECT_EQ(Heard(), (Batches{{KW_WATCH_CANCELED, kInactive}}));
-  Enable(false);  // The caller would still be written to the log.
-  EXPECT_EQ(Do(admin, kPutSecret), kInactive);
-
-  member_.state.members.RaiseVersion(kFeatureExternalRoles.cluster_version);
-  Enable(true);
-  EXPECT_EQ(Do(admin, kPutSecret), 0u);
-}
-
 TEST_F(UsersInService, AnExternalNameGrantsNothingOfTheStoredUserWithThatName) {
-  member_.state.members.RaiseVersion(kFeatureExternalRoles.cluster_version);
   Add("alice");
   ASSERT_EQ(Role(KW_REQ_ROLE_ADD, "dev"), 0u);
   const auto ask_user = [this](uint16_t kind, std::string_view name, std::string_view fields) {
@@ -703,7 +687,6 @@ class UsersAgainstAModel : public UsersInService {
 
 TEST_F(UsersAgainstAModel, NobodyObservesOrChangesMoreThanWasGranted) {
   SCOPED_TRACE("KEYWAY_SEED=" + std::to_string(Seed()));
-  member_.state.members.RaiseVersion(kFeatureExternalRoles.cluster_version);
   for (const char* user : {"alice", "bob"}) Add(user);
   ASSERT_EQ(Role(KW_REQ_ROLE_ADD, "ops"), 0u);
   for (int64_t lease : {1, 2}) ASSERT_EQ(AskLease(kItself, KW_REQ_LEASE_GRANT, lease), 0u);

@@ -496,7 +496,7 @@ Applier::Progress Applier::ApplyAlarm() {
   const Alarm alarm = {proposal.alarm.kind, proposal.alarm.member_id};
   const bool was_on = parts_.state->upkeep.alarms.contains(alarm);
   const bool is_automatic = proposal.source.id == 0 && alarm.kind == KW_ALARM_NO_SPACE &&
-                            parts_.state->members.IsActive(kFeatureAlarmOrigins);
+                            parts_.state->members.HasPassed(ReplayGate::kAlarmOrigins);
   const bool has_changed = parts_.state->ApplyAlarm(proposal.action, alarm, is_automatic);
   if (has_changed) {
     Log(parts_.self->logger, was_on ? KW_LOG_INFO : KW_LOG_ERROR, was_on ? "alarm_disarmed" : "alarm_raised",

@@ -45,7 +45,7 @@ void Forwarded::OnPropose(const FrameHeader& header, Reader* reader) {
   if (sifted.ids.empty() || known.IsFull()) return;
   if (parts_.raft->Propose(SharedBytes::Copy(sifted.is_cut ? sifted.taken : proposals)) == 0) return;
   if (!sifted.is_only_data) unannounced_index_ = parts_.raft->last_index();
-  if (unannounced_index_ <= parts_.raft->commit_index() && parts_.state->members.IsActive(kFeatureFollowerCommits)) {
+  if (unannounced_index_ <= parts_.raft->commit_index()) {
     // The client's next request may go to the other follower, which must not be a round trip behind.
     for (const uint64_t voter : parts_.raft->configuration().voters) parts_.raft->AnnounceWhenDurable(voter);
   }
@@ -111,8 +111,6 @@ bool Forwarded::IsNewKey(const Proposal& proposal) const {
 Outcome Forwarded::Check(const FrameHeader& header, const Proposal& proposal, size_t bytes) const {
   // A rule has size limits of its own, so that a small request limit cannot block its own reset.
   const Outcome size = proposal.kind == ProposalKind::kRuleChange ? Outcome{} : parts_.admission->CheckSize(bytes);
-  // The sender may have applied the finalization before this leader has. LEADER_CHANGED makes it retry.
-  if (size.detail == KW_DETAIL_FEATURE_NOT_ACTIVE) return Failure(KW_DETAIL_LEADER_CHANGED);
   if (!size.ok()) return size;
   const auto check = CommandOf(proposal.kind).check;
   return check == nullptr ? kNeverSent : (this->*check)(header, proposal);
@@ -140,11 +138,6 @@ Outcome Forwarded::CheckAuthChange(const FrameHeader&, const Proposal& proposal)
   const bool is_asked_for = auth::Decode(proposal.auth_change, &change) &&
                             change.kind != auth::ChangeKind::kGiveTokenKey;  // A leader's own.
   return is_asked_for ? Outcome{} : kNeverSent;
-}
-
-// The sender may have applied the finalization before this leader has. LEADER_CHANGED makes it retry.
-Outcome Forwarded::CheckRuleChange(const FrameHeader&, const Proposal&) const {
-  return parts_.state->members.IsActive(kFeatureClusterSettings) ? Outcome{} : Failure(KW_DETAIL_LEADER_CHANGED);
 }
 
 // What a member says of itself. Other changes of members come by ProposeMemberChange().

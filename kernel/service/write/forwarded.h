@@ -54,7 +54,6 @@ class Forwarded {
   Outcome CheckGrant(const FrameHeader& header, const Proposal& proposal) const;
   Outcome CheckLeaseCheckpoint(const FrameHeader& header, const Proposal& proposal) const;
   Outcome CheckAuthChange(const FrameHeader& header, const Proposal& proposal) const;
-  Outcome CheckRuleChange(const FrameHeader& header, const Proposal& proposal) const;
   Outcome CheckPublished(const FrameHeader& header, const Proposal& proposal) const;
 
  private:

@@ -41,13 +41,9 @@ void OwnProposals::PublishSelf() {
   change.member.client_urls = config.advertise_client_urls;
   if (!NormalizeUrls(&change.member.client_urls).ok()) change.member.client_urls.clear();
   change.member.incarnation = identity.incarnation;
-  const Membership& members = parts_.state->members;
-  change.member.is_read_replica =
-      known->is_learner && members.IsActive(kFeatureReadReplicas) && config.policy.WantsToStayLearner(members);
-  if (members.IsActive(kFeatureSites)) {
-    change.member.site = config.policy.site;
-    change.member.leader_priority = config.policy.leader_priority;
-  }
+  change.member.is_read_replica = known->is_learner && config.policy.is_read_replica;
+  change.member.site = config.policy.site;
+  change.member.leader_priority = config.policy.leader_priority;
   if (change.member == *known) return;
   if (known->incarnation != 0 && known->incarnation != identity.incarnation) {
     return parts_.self->Fail("member " + HexId(identity.member_id) +
@@ -55,10 +51,9 @@ void OwnProposals::PublishSelf() {
                                  "acknowledged writes. Correct [node] data_dir, or replace this member",
                              FailureReason::kDataDirectoryReplaced);
   }
+  if (parts_.self->IsBelowFloor(parts_.state->members)) return;
   const uint64_t now_ms = std::max<uint64_t>(parts_.self->now_ms(), 1);
-  // A new cluster finalizes right after the first publication, and its sites should be known soon afterwards.
-  const uint64_t pause_ms = known->incarnation != 0 && known->site != change.member.site ? config.tick_ms : kPublishAgainMs;
-  if (published_ms_ != 0 && now_ms < published_ms_ + pause_ms) return;
+  if (published_ms_ != 0 && now_ms < published_ms_ + kPublishAgainMs) return;
   published_ms_ = now_ms;
   std::string command;
   EncodeMemberProposal({.origin = identity.member_id}, ProposalKind::kMemberChange,
@@ -169,12 +164,12 @@ void OwnProposals::EnableInitialAuth() {
 
 void OwnProposals::NameHistory() {
   const raft::Raft& raft = *parts_.raft;
-  if (history_term_ == raft.term() || !parts_.state->members.IsActive(kFeatureHistoryRecord) || !EndsLeases()) return;
+  if (history_term_ == raft.term() || parts_.state->members.version() < kClusterVersionFloor || !EndsLeases()) return;
   history_term_ = raft.term();
   HistoryRecord history = ReadHistory(*parts_.state, raft.applied_epoch());
   if (history.empty() || !history.back().is_provisional()) return;
   history.back().id = parts_.self->public_random() | 1;
-  // A new cluster has no record until it reaches version 6, but the start of its log shows how it began.
+  // A new cluster has no record yet, but the start of its log shows how it began.
   ForkKind& origin = history.front().kind;
   if (origin == ForkKind::kUnknown && raft.first_index() == kBootstrapIndex) origin = ForkKind::kBootstrap;
   if (origin == ForkKind::kUnknown && raft.TermAt(kRestoreIndex) == 1) origin = ForkKind::kRestore;

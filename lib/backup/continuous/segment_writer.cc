@@ -8,8 +8,8 @@
 #include <cstring>
 #include <utility>
 
-#include "keyway/features.h"
 #include "keyway/formats.h"
+#include "keyway/replay_gates.h"
 #include "keyway/slice.hpp"
 #include "layout/disk_files.h"
 
@@ -99,7 +99,7 @@ std::string SegmentWriter::Finish(SegmentName* name) {
 }
 
 void SegmentWriter::WriteHeader(const Step& first_step) {
-  if (first_step.cluster_version >= kFeatureCompressedSegments.cluster_version) compressor_.emplace();
+  if (HasPassed(first_step.cluster_version, ReplayGate::kCompressedSegments)) compressor_.emplace();
   const std::string header =
       MakeSegmentMark(compressor_ ? kBackupSegmentFormat : kUncompressedSegmentFormat) +
       static_cast<char>(sealer_.has_value()) + wrapped_key_;

@@ -1,67 +1,43 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The features that are gated by the cluster version.
+// The cluster versions, and the features that they gate.
 //
-// A feature is gated if an older release would misread or apply differently what the feature puts into the log, the
+// A feature is gated if the previous release would misread or apply differently what the feature puts into the log, the
 // store, a snapshot or a frame. It is active once the replicated cluster version has reached the version in its row.
-// The highest version in the table is the newest one that this release supports. Release 0.1 is cluster version 1.
 // docs/internals/releasing.md describes how to add a row.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
-#include <span>
 #include <string_view>
-
-#include "keyway/kernel.h"
 
 namespace keyway {
 
 struct Feature {
-  std::string_view name;  // As `keywayctl cluster version` and error messages show it.
+  std::string_view name;  // As `keywayctl cluster version` shows it.
   uint32_t cluster_version = 0;
-  uint16_t request_kind = 0;  // The KW_REQ_ kind that is refused until the feature is active, or 0.
 };
 
-// FEATURE(constant, name, cluster version, request kind)
-#define KW_FEATURES(FEATURE)                                       \
-  FEATURE(kFeatureVersionedState, "versioned-state", 2, 0)         \
-  FEATURE(kFeatureAutoJoin, "auto-join", 3, 0)                     \
-  FEATURE(kFeatureIndexCheckpoints, "index-checkpoints", 3, 0)     \
-  FEATURE(kFeatureMemberReports, "member-reports", 3, 0)           \
-  FEATURE(kFeatureReadReplicas, "read-replicas", 3, 0)             \
-  FEATURE(kFeatureExternalRoles, "external-roles", 3, 0)           \
-  FEATURE(kFeatureClusterSettings, "cluster-settings", 4, 0)       \
-  FEATURE(kFeatureSites, "sites", 5, KW_REQ_MEMBER_DEMOTE)         \
-  FEATURE(kFeaturePrefixQuotas, "prefix-quotas", 5, 0)             \
-  FEATURE(kFeatureClientLimits, "client-limits", 5, 0)             \
-  FEATURE(kFeatureCompressedSegments, "compressed-segments", 6, 0) \
-  FEATURE(kFeatureAlarmOrigins, "alarm-origins", 6, 0)             \
-  FEATURE(kFeatureClientBlocks, "client-blocks", 6, 0)             \
-  FEATURE(kFeatureHistoryRecord, "history-record", 6, 0)           \
-  FEATURE(kFeatureLargeRequests, "large-requests", 6, 0)           \
-  FEATURE(kFeatureFollowerCommits, "follower-commits", 7, 0)       \
-  FEATURE(kFeatureClosedPrefixes, "closed-prefixes", 8, 0)         \
-  FEATURE(kFeatureClosedLeases, "closed-leases", 9, 0)
-
-#define KW_DEFINE_FEATURE(constant, ...) inline constexpr Feature constant = {__VA_ARGS__};
-KW_FEATURES(KW_DEFINE_FEATURE)
-#undef KW_DEFINE_FEATURE
-
-#define KW_LIST_FEATURE(constant, ...) constant,
-inline constexpr Feature kFeatures[] = {KW_FEATURES(KW_LIST_FEATURE)};
-#undef KW_LIST_FEATURE
-
-// Every cluster starts at this version. A member that reports no version supports only this one.
+// Data that names no cluster version has this one: a backup of etcd, a store of release 0.1, and the first log entry of
+// several initial members.
 inline constexpr uint32_t kClusterVersionOldest = 1;
 
-// Returns the newest cluster version that a release with these features supports.
-constexpr uint32_t NewestClusterVersion(std::span<const Feature> features) {
-  uint32_t newest = kClusterVersionOldest;
-  for (const Feature& feature : features) newest = std::max(newest, feature.cluster_version);
-  return newest;
-}
+// The version of the previous release. A member serves clients only from this version on, and works only with members
+// that support it. So no code that runs for a request checks for a feature up to this version.
+inline constexpr uint32_t kClusterVersionFloor = 8;
 
-inline constexpr uint32_t kClusterVersionNewest = NewestClusterVersion(kFeatures);
+inline constexpr Feature kFeatureClosedLeases = {"closed-leases", 9};
+
+// The rows up to the floor are only listed. keyway/replay_gates.h has the checks that older data still needs.
+inline constexpr Feature kFeatures[] = {
+    {"versioned-state", 2}, {"auto-join", 3},      {"index-checkpoints", 3},   {"member-reports", 3},
+    {"read-replicas", 3},   {"external-roles", 3}, {"cluster-settings", 4},    {"sites", 5},
+    {"prefix-quotas", 5},   {"client-limits", 5},  {"compressed-segments", 6}, {"alarm-origins", 6},
+    {"client-blocks", 6},   {"history-record", 6}, {"large-requests", 6},      {"follower-commits", 7},
+    {"closed-prefixes", 8}, kFeatureClosedLeases,
+};
+
+inline constexpr uint32_t kClusterVersionNewest =
+    std::ranges::max(kFeatures, {}, &Feature::cluster_version).cluster_version;
 
 }  // namespace keyway

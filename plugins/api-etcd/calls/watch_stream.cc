@@ -458,9 +458,7 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
     response.compact_revision = batch.compact_revision;
   } else if (batch.code != KW_OK) {
     std::string_view text;
-    if (batch.detail == KW_DETAIL_FEATURE_NOT_ACTIVE) {
-      text = "the watch needs a newer cluster version. Upgrade all members, then run `keywayctl cluster finalize`";
-    } else if (batch.detail == KW_DETAIL_NOT_ADMITTED) {
+    if (batch.detail == KW_DETAIL_NOT_ADMITTED) {
       text = "the watch is blocked. Ask an administrator to check `keywayctl limit list` and the admission plugins";
     }
     const Status status = ToStatus(batch.code, batch.detail, text);

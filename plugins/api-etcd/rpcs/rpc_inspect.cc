@@ -179,8 +179,7 @@ void ParseReport(std::string_view text, doctor::ReportParser* parser, ReportMerg
 std::string ReadReport(const kw_member_report& report, doctor::ReportParser* parser, ReportMergers* mergers,
                        keywaypb::MemberReport* out, doctor::MemberView* view) {
   if (report.state != KW_REPORT_OK)
-    mergers->settings.AddError(out->member().id(), out->member().name(), DescribeMissingSettings(report));
-  if (report.state == KW_REPORT_NOT_ASKED) return "not asked, because the cluster's upgrade is not finalized";
+    mergers->settings.AddError(out->member().id(), out->member().name(), kMissingSettingsError);
   if (report.state != KW_REPORT_OK) return "it sent no report over its peer connection in time";
   keywaypb::MemberReport parsed = *out;
   try {
@@ -272,11 +271,6 @@ void ReadInspection(const kw_reply& reply, doctor::ReportParser* parser,
     }
     doctor::MemberView view;
     member->set_error(ReadReport(reply.reports[i], parser, &mergers, member, &view));
-    if (reply.reports[i].state == KW_REPORT_NOT_ASKED) {
-      member->set_is_unchecked(true);
-      survey.is_partial = true;
-      continue;
-    }
     view.member = member->member();
     view.error = member->error();
     view.site = member->site();

@@ -64,7 +64,6 @@ void MergeRecordedEvents(std::vector<keywaypb::RecordedEvent> events, keywaypb::
 }  // namespace
 
 std::string ExplainMissingReport(const kw_member_report& report) {
-  if (report.state == KW_REPORT_NOT_ASKED) return "not asked, because the cluster's upgrade is not finalized";
   return report.state == KW_REPORT_OK ? "" : "its peer connection did not respond in time";
 }
 

@@ -13,11 +13,6 @@ void AskListSettings(const keywaypb::ListSettingsRequest& /*from*/, Call* call) 
   call->Init(&call->inspect, KW_REQ_INSPECT_CLUSTER)->req.flags = KW_REQ_SERIALIZABLE;
 }
 
-const char* DescribeMissingSettings(const kw_member_report& report) {
-  return report.state == KW_REPORT_NOT_ASKED ? "not asked, because the cluster's upgrade is not finalized"
-                                             : "unreachable: its peer connection did not respond in time";
-}
-
 void TellListSettings(const Call& call, keywaypb::ListSettingsResponse* out) {
   const kw_reply& reply = *call.reply;
   if (reply.reports == nullptr) return;
@@ -28,7 +23,7 @@ void TellListSettings(const Call& call, keywaypb::ListSettingsResponse* out) {
     if (report.state == KW_REPORT_OK) {
       merger.AddReport(member.id, View(member.name), View(report.json));
     } else {
-      merger.AddError(member.id, View(member.name), DescribeMissingSettings(report));
+      merger.AddError(member.id, View(member.name), kMissingSettingsError);
     }
   }
   merger.Finish(out);

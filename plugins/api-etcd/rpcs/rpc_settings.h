@@ -10,8 +10,8 @@ namespace keyway::api_etcd {
 
 void AskListSettings(const keywaypb::ListSettingsRequest& from, Call* call);
 void TellListSettings(const Call& call, keywaypb::ListSettingsResponse* out);
-// Returns the error of a member that has sent no report.
-const char* DescribeMissingSettings(const kw_member_report& report);
+// The error of a member that has sent no report.
+inline constexpr char kMissingSettingsError[] = "unreachable: its peer connection did not respond in time";
 
 void AskSetSetting(const keywaypb::SetSettingRequest& from, Call* call);
 inline void TellSetSetting(const Call& /*call*/, keywaypb::SetSettingResponse* /*out*/) {}

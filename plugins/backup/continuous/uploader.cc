@@ -187,7 +187,7 @@ void Uploader::FollowLeader() {
     if (report.state == KW_REPORT_OK) metrics = ParseReportedMetrics(View(report.json));
     const bool takes_backups =
         metrics.contains(context_.options().is_continuous ? "keyway_backup_uploader" : "keyway_backup_bytes");
-    // The metrics are also missing until a new cluster is finalized, or until the leader has turned the backup on.
+    // The metrics are also missing until the leader has turned the backup on.
     if (first_answer_ms_ == 0) first_answer_ms_ = context_.MonoMs();
     if (!takes_backups && context_.MonoMs() < first_answer_ms_ + kLeaderGraceMs) return;
     parts_.hold->Require(metrics["keyway_backup_held_from_revision"]);

@@ -438,23 +438,10 @@ def test_discovery_checks_the_ca_the_bearer_token_and_the_document(make_cluster,
 
 
 @pytest.mark.slow
-def test_external_identities_are_refused_until_the_upgrade_is_finalized(make_cluster, key, tmp_path):
-    """An initial member that has not started keeps the cluster at version 1."""
-    cluster = make_cluster(3, start=False, observers=static_section(tmp_path, key))
-    a, b, c = cluster
+def test_external_identities_need_no_absent_initial_member(make_cluster, key, tmp_path):
+    a, b, _ = make_cluster(3, start=False, observers=static_section(tmp_path, key))
     wait_settled([a.launch(), b.launch()])
-    token = key.issue(STATIC)
-    create = [rpc.WatchRequest(create_request={"key": b"a1"})]
-
-    assert "external-roles needs cluster version 3" in put(a, token)
-    assert (
-        "cluster finalize"
-        in next(a.client.Watch.Watch(iter(create), metadata=[("token", token)])).cancel_reason
-    )
-
-    c.start()
-    a.wait_for_log(" upgrade_finalized ")
-    assert put(a, token) == "OK"
+    assert put(a, key.issue(STATIC)) == "OK"
 
 
 def test_settings_that_cannot_be_enforced_are_configuration_errors(make_cluster, key, tmp_path):

@@ -22,7 +22,6 @@ from harness.versions import run_ctl
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
 MIB = 1 << 20
-NEEDS_VERSION = "the feature large-requests needs cluster version 6"
 TOO_LARGE = "etcdserver: request is too large"
 
 
@@ -145,16 +144,13 @@ def test_a_migration_copies_and_follows_large_values(make_cluster, need, label, 
         assert read_value(node, b"followed") == followed
 
 
-def test_large_writes_wait_for_the_finalization(make_cluster):
-    """A founder that has not started keeps the cluster at version 1."""
-    a, b, c = make_cluster(3, start=False, limits=make_limit(10))
+def test_large_writes_need_no_absent_initial_member(make_cluster):
+    a, b, _ = make_cluster(3, start=False, limits=make_limit(10))
     wait_settled([a.launch(), b.launch()])
     for node in (a, b):
-        assert NEEDS_VERSION in read_refusal(node.client.put, b"k", make_value(4))
-        node.client.put(b"k", make_value(3))
-    c.start()
-    wait_until("the finalization", lambda: all("upgrade_finalized" in node.log() for node in (a, b, c)))
-    b.client.put(b"k", make_value(4))
+        value = make_value(4)
+        node.client.put(b"k", value)
+        assert read_value(node, b"k") == value
 
 
 def test_the_smallest_engine_of_a_cluster_limits_its_requests(make_cluster, tmp_path):

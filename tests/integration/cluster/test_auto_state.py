@@ -13,7 +13,7 @@ from harness.auto import add_auto_nodes, lose_disk, make_auto_cluster, probe, wa
 from harness.client import grpc, rpc
 from harness.cluster import add_member, free_port, wait_until
 from harness.doctor import wait_for_doctor
-from harness.versions import read_versions, run_ctl
+from harness.versions import run_ctl
 
 
 def assert_has_value(*nodes):
@@ -128,7 +128,6 @@ def test_node_is_not_admitted_unless_the_cluster_allows_it(make_cluster, state, 
     for node in cluster:
         node.state = state
     a, _, c = cluster.start()
-    wait_until("the finalization", lambda: read_versions(a.endpoint)["cluster_version"] >= 3)
     old_id = cluster.member_id(c)
     lose_disk(c)
     c.state = "auto"

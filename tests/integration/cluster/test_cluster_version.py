@@ -44,7 +44,7 @@ def test_new_cluster_is_finalized_when_it_is_ready(make_cluster):
 
 
 def test_one_member_can_hold_the_finalization_for_the_operator(make_cluster):
-    """A founder that never starts keeps the cluster at version 1, and a member that joined makes it an upgrade."""
+    """A founder that never starts keeps the cluster at version 8, and a member that joined makes it an upgrade."""
     cluster = make_cluster(3, of="keyway", start=False, cluster_options=['finalize_after = "1ms"'])
     a, b, c = cluster
     wait_settled([a.launch(), b.launch()])
@@ -59,7 +59,7 @@ def test_one_member_can_hold_the_finalization_for_the_operator(make_cluster):
     a.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=absent["ID"]))
 
     advice = (
-        f"Cluster version 1. The upgrade to version {NEWEST_VERSION} is not finalized. "
+        f"Cluster version 8. The upgrade to version {NEWEST_VERSION} is not finalized. "
         "Run `keywayctl cluster finalize`"
     )
     wait_until("the advice", lambda: advice in run_ctl(a.endpoint, "cluster", "version"))

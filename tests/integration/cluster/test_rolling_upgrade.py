@@ -11,7 +11,7 @@ import pytest
 from harness import paths
 from harness.auth import refusal
 from harness.client import Client, grpc, rpc
-from harness.cluster import add_member, outrun, wait_until
+from harness.cluster import add_member, outrun, wait_settled, wait_until
 from harness.releases import LATEST_RELEASE_CLUSTER_VERSION as OLD_VERSION
 from harness.releases import build_latest_release
 from harness.versions import NEWEST_VERSION, read_versions, run_ctl
@@ -223,6 +223,50 @@ def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make
     joiner.program = paths.KEYWAYD
     joiner.start()
     assert joiner.client.get(b"key", serializable=True).kvs[0].value == b"value"
+
+
+@pytest.mark.parametrize("old_count", [1, 2])
+def test_members_of_both_releases_bootstrap_one_cluster(make_old_cluster, old_count):
+    cluster = make_old_cluster(3, start=False)
+    for node in list(cluster)[old_count:]:
+        node.program = paths.KEYWAYD
+    cluster.start()
+    for node in cluster:
+        node.client.put(node.name.encode(), b"value")
+    wait_for_state(cluster, f"Cluster version {OLD_VERSION}.")
+    cluster.hashes_agree()
+
+
+def test_an_upgraded_follower_has_the_old_leader_finalize_its_version(make_old_cluster):
+    """An absent initial member keeps the cluster at version 1, and then a learner that waits for the operator does."""
+    cluster = make_old_cluster(3, start=False, cluster_options=['finalize_after = "0s"'])
+    a, b, c = cluster
+    wait_settled([a.launch(), b.launch()])
+    learner = add_member(cluster, "d")
+    learner.cluster_options = ['finalize_after = "0s"']
+    learner.start()
+    absent = next(member for member in read_versions(a.endpoint)["members"] if member.get("name") == c.name)
+    a.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=absent["ID"]))
+    assert read_versions(a.endpoint)["cluster_version"] == 1
+
+    restart(learner, paths.KEYWAYD)
+
+    assert read_versions(a.endpoint)["cluster_version"] == OLD_VERSION
+
+
+def test_an_unfinalized_cluster_is_raised_without_a_lost_member_and_can_roll_back(make_old_cluster, old):
+    a, b, _ = make_old_cluster(3, start=False)
+    wait_settled([a.launch(), b.launch()])
+    a.client.put(b"key", b"value")
+    assert read_versions(a.endpoint)["cluster_version"] == 1
+
+    for program in (paths.KEYWAYD, old):
+        for node in (a, b):
+            assert node.stop() == 0
+            node.program = program
+        wait_settled([a.launch(), b.launch()])
+        assert read_versions(a.endpoint)["cluster_version"] == OLD_VERSION
+        assert b.client.get(b"key").kvs[0].value == b"value"
 
 
 def test_the_old_api_plugin_works_with_cluster_settings(make_cluster, old, tmp_path):

@@ -169,7 +169,7 @@ def test_a_tiebreaker_votes_without_leading_and_can_outlast_a_switchover(label):
         for node in (*sites.east, small):
             node.initial_members = {member.name: member for member in (*sites.east, small)}
         start_together(sites)
-        # The command fails until the new cluster is finalized and a member has published its site.
+        # The command fails until a member has published its site.
         wait_until("a site", lambda: run_ctl([small], "site", "status", code=None).returncode == 0)
         wait_until("the sites", lambda: set(read_sites(small)) == {"east", "third", "west"})
         for site in ("east", "west"):

@@ -424,18 +424,16 @@ def test_the_cluster_page_shows_members_charts_alarms_and_plugins(page, cluster,
     assert "hidden-option" not in page.content()
 
 
-def test_unchecked_members_and_read_replicas_are_not_shown_as_failed_voters(page, node):
+def test_read_replicas_are_not_shown_as_failed_voters(page, node):
     def edit_report(route):
         report = route.fetch().json()
         others = [each for each in report["members"] if each["member"]["ID"] != report["leader"]]
-        others[0].update(error="not asked", is_unchecked=True, role="")
         others[1].update(role="read replica")
         route.fulfill(json=report)
 
     page.route("**/cluster/inspect", edit_report)
     page.goto(format_url(node, "cluster"))
-    for text in ("Not checked", "Read replica", "upgrade not finalized"):
-        expect(page.get_by_text(text, exact=True)).to_be_visible()
+    expect(page.get_by_text("Read replica", exact=True)).to_be_visible()
     assert not re.search("Unreachable|no quorum", page.content())
     page.unroute_all(behavior="ignoreErrors")
 

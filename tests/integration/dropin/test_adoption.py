@@ -113,7 +113,7 @@ def test_one_member_keeps_everything_returns_and_switches_again(make_etcd, need)
 
     assert (everything(node.client), hash_at(node, before[0])) == (before, history)
     assert (node.data_dir / "member/snap/removed-0/db").read_bytes() == database
-    assert "upgrade_finalized" not in node.log(), "the cluster starts at the current version"
+    assert node.log().count("upgrade_finalized") == 1, "the cluster starts at the floor"
     revision = put_key(node, b"on Keyway")
     return_to_etcd(cluster)
     assert read_revision(node, b"on Keyway") == revision

@@ -22,7 +22,7 @@ from harness.stored_data import (
     read_record,
     unpack,
 )
-from harness.versions import read_settings, read_versions
+from harness.versions import FLOOR_VERSION, read_settings, read_versions
 
 DATA_SETS = sorted(f"{path.parent.name}/{path.name.split('.')[0]}" for path in FIXTURES.glob("*/*-*.tar.xz"))
 BACKUPS = sorted(f"{path.parent.name}/backups" for path in FIXTURES.glob("*/backups.tar.xz"))
@@ -89,8 +89,9 @@ def test_stored_data_opens_with_the_recorded_hash(name, label):
                 assert "index_checkpoint_loaded" in node.log()
         if "history" in record:
             assert read_history(cluster) == record["history"]
-        if version := re.search(r"_cluster(\d+)", folder):
-            assert read_versions(cluster.endpoints)["cluster_version"] == int(version[1])
+        version = re.search(r"_cluster(\d+)", folder)
+        expected_version = max(int(version[1]) if version else 0, FLOOR_VERSION)
+        assert read_versions(cluster.endpoints)["cluster_version"] == expected_version
         client = cluster.leader().client
         uncommitted = len(client.get(b"uncommitted").kvs)
         assert uncommitted <= record.get("has_uncommitted_put", 0)
@@ -164,7 +165,7 @@ def test_stored_backups_restore_with_the_recorded_hash(name, make_cluster, tmp_p
 
 def raise_store_format(node):
     path = node.data_dir / "storage" / "data.mdb"
-    old, new = (b"format" + mark + crc32c(mark) for mark in (struct.pack("<I", 2), struct.pack("<I", 77)))
+    old, new = (b"format" + mark + crc32c(mark) for mark in (struct.pack("<I", 6), struct.pack("<I", 77)))
     assert old in path.read_bytes()
     path.write_bytes(path.read_bytes().replace(old, new))
 

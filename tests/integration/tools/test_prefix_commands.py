@@ -17,7 +17,7 @@ from harness import peers
 from harness.background import Background
 from harness.backups import restore
 from harness.client import ACCEPT_CLOSED, grpc, prefix_end, rpc
-from harness.cluster import add_member, outrun, start_together, wait_until
+from harness.cluster import add_member, outrun, wait_until
 from harness.console_api import add_reader, b64, log_in, require_login, send
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.ctl import make_ctl_command, run_ctl, run_keywayctl
@@ -382,14 +382,6 @@ def test_close_trusts_only_members_that_have_reached_the_rule() -> None:
     rounds = [silent, [own, make_report(2, 9)], [make_report(1, 20), make_report(2, 10)]]
     assert "All 2 members" in close_on_scripted_cluster(rounds, "60s", 0).stdout
     assert len(rounds) == 1
-
-
-@pytest.mark.slow
-def test_close_needs_a_finalized_upgrade(make_cluster: Any) -> None:
-    first, second, _ = make_cluster(3, start=False, tls="0")  # The absent member's release is unknown.
-    start_together([first, second])
-    assert "keywayctl cluster finalize" in run(first, "prefix", "close", PODS, code=1)
-    assert list_states(first) == []
 
 
 @pytest.mark.slow

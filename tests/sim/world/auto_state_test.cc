@@ -49,7 +49,31 @@ TEST(AutoState, BootstrapsOnlyWhenAllMembersHaveConfirmed) {
 
   world.network().HealAll();
   ASSERT_TRUE(ReachesVoters(&world, 3));
-  EXPECT_TRUE(world.latest_membership()->IsActive(kFeatureAutoJoin));
+}
+
+TEST(AutoState, ANewClusterBeginsAtTheFloor) {
+  AutoWorld world(1, 3, 3);
+  for (size_t slot = 0; slot < 3; ++slot) world.Start(slot);
+  ASSERT_TRUE(world.RunUntil(kAutoSettleNs, [&] {
+    return world.MemberIdOf(0) != 0 && !world.node(0).core()->membership().members().empty();
+  }));
+  EXPECT_EQ(world.node(0).core()->membership().version(), kClusterVersionFloor);
+}
+
+// The two releases would write different first entries.
+TEST(AutoState, EmptyNodesOfTwoReleasesDoNotBootstrap) {
+  AutoWorld world(1, 3, 3);
+  world.machine(2).adjust = [](core::CoreConfig* config) {
+    config->policy.release = {kClusterVersionOldest, 8};
+  };
+  for (size_t slot = 0; slot < 3; ++slot) world.Start(slot);
+  world.Pass(60 * kSecond);
+  EXPECT_EQ(world.MemberIdOf(0) | world.MemberIdOf(1) | world.MemberIdOf(2), 0U);
+
+  world.Stop(2);
+  world.machine(2).adjust = nullptr;
+  world.Start(2);
+  EXPECT_TRUE(ReachesVoters(&world, 3));
 }
 
 TEST(AutoState, AMemberThatReplaysItsFirstEntriesCanBeDiagnosedWithoutALeader) {

@@ -26,9 +26,7 @@ constexpr std::string_view kMovedEnd = "/moved0";
 
 class PrefixMove {
  public:
-  explicit PrefixMove(uint64_t seed, std::span<const Feature> release = kFeatures)
-      : random_(seed), cluster_(seed, MakeSwarm(), false), script_(&cluster_) {
-    for (size_t slot = 0; slot < 3; ++slot) cluster_.InstallRelease(slot, release);
+  explicit PrefixMove(uint64_t seed) : random_(seed), cluster_(seed, MakeSwarm(), false), script_(&cluster_) {
     cluster_.StartAll();
     EXPECT_TRUE(script_.Put(0, "first", "1"));
     Pass(kSecond);
@@ -340,15 +338,6 @@ TEST(ClosedPrefix, SurvivesTheCrashOfAMemberThatHasAppliedIt) {
     PrefixMove move(seed);
     ASSERT_TRUE(move.TryRule(seed % 3, kClosePrefixValue).ok());
     EXPECT_EQ(move.ReadAfterPowerLoss(seed % 3), Failure(KW_DETAIL_PREFIX_CLOSED));
-  }
-}
-
-TEST(ClosedPrefix, NeedsItsClusterVersion) {
-  const auto* const newer =
-      std::ranges::find(kFeatures, kFeatureClosedPrefixes.cluster_version, &Feature::cluster_version);
-  PrefixMove move(1, {std::begin(kFeatures), newer});
-  for (size_t slot = 0; slot < 3; ++slot) {
-    EXPECT_EQ(move.TryRule(slot, kClosePrefixValue), Failure(KW_DETAIL_FEATURE_NOT_ACTIVE));
   }
 }
 

@@ -63,7 +63,7 @@ Cluster::Cluster(uint64_t seed, const Swarm& swarm, bool trace_text)
                                                      bool is_installed) {
       std::optional<core::Applied> applied = core::DecodeApplied(bytes);
       if (!applied.has_value()) return;
-      version_checker_.OnStored(bytes);
+      version_checker_.OnStored(*applied);
       const core::Core* core = nodes_[slot]->core();
       if (core != nullptr && core->is_incomplete()) applied->compacted = false;  // Known to differ.
       uint64_t& installed = machines_[slot].installed_index;
@@ -84,7 +84,7 @@ Cluster::Cluster(uint64_t seed, const Swarm& swarm, bool trace_text)
   for (size_t slot = 0; slot < swarm.voters; ++slot) {
     machines_[slot].role = Role::kMember;
     machines_[slot].is_founder = true;
-    if (swarm.release_ns != 0) InstallRelease(slot, {});
+    if (swarm.release_ns != 0) InstallRelease(slot, MakeOldRelease(swarm.first_cluster_version));
   }
 }
 
@@ -158,7 +158,7 @@ bool Cluster::StartAlone(size_t slot) {
   config.policy.promote_after_ms = swarm_.promote_after_ms;
   config.policy.remove_after_ms = swarm_.remove_after_ms;
   config.policy.finalize_after_ms = swarm_.finalize_after_ms;
-  config.policy.features = machine.features;
+  config.policy.release = machine.started_release = machine.release;
   config.policy.log_retention_bytes = swarm_.log_retention_bytes;
   config.policy.learners_max = std::max<size_t>(swarm_.read_replicas, 1);
   config.policy.is_read_replica = swarm_.read_replicas != 0 && !machine.is_founder;
@@ -245,7 +245,7 @@ void Cluster::OnTurned(size_t slot) {
   if (raft_checker_.terms() != terms) Disturb();  // A new leader.
   if (core->raft() != nullptr && (IsAlone(*core->raft()) || IsReplaying(*core->raft()))) Disturb();
   if (!raft_checker_.violation().empty()) Fail(raft_checker_.violation());
-  version_checker_.OnTurn(*core);
+  version_checker_.OnTurn(*core, machine.started_release);
   if (!version_checker_.violation().empty()) Fail(version_checker_.violation());
   if (swarm_.removes_leader && !machine.is_told && core->membership().IsRemoved(core->member_id())) {
     machine.is_told = true;

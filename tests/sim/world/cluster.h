@@ -50,8 +50,8 @@ class Cluster final : public World {
   void StartAll();
   // Starts one process; false if it does not come up. It is not started again then.
   bool StartAlone(size_t slot);
-  // From its next start on, the machine runs the release with these features. Release 0.1 has none.
-  void InstallRelease(size_t slot, std::span<const Feature> features);
+  // From its next start on, the machine runs the release.
+  void InstallRelease(size_t slot, const core::Release& release);
   // The process dies, and its machine with it if the power is lost.
   void KillMachine(size_t slot, bool power_loss);
   void PlanRestart(size_t slot, uint64_t delay_ns);
@@ -71,6 +71,8 @@ class Cluster final : public World {
 
   // A test has the member removed: it may end because of that.
   void AllowRemoval(size_t slot) { machines_[slot].may_be_removed = true; }
+  // It runs releases that cannot work together: the same. The member is started again and again.
+  void AllowStopForRelease(size_t slot) { machines_[slot].may_stop_for_release = true; }
   // It has damaged what the member's disk holds: the same.
   void AllowDamage(size_t slot) { machines_[slot].is_damaged = true; }
   // After Run(); the clients hear nothing more. "" or what was wrong.
@@ -126,7 +128,8 @@ class Cluster final : public World {
     int joining_tries = 0;
     bool stays_down = false;  // In the end.
     bool restart_planned = false;
-    std::span<const Feature> features = kFeatures;  // Of the installed release.
+    core::Release release, started_release;  // The installed one, and that of the last start.
+    bool may_stop_for_release = false;
   };
   // Since when a leader's log has not become durable any further.
   struct Stall {
@@ -216,7 +219,7 @@ class Cluster final : public World {
   ReadChecker::Conditions FindReadConditions(size_t slot) const;
   void CheckReads(size_t slot);
   // ---- cluster_releases.cc ----
-  void SwitchRelease(size_t slot, std::span<const Feature> features, uint64_t restart_ns);
+  void SwitchRelease(size_t slot, const core::Release& release, uint64_t restart_ns);
   void ChangeRelease();
   void UpgradeAll();
   bool UpgradeIfRefused(size_t slot);

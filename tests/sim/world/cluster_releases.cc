@@ -4,14 +4,19 @@
 #include "tests/sim/world/cluster_internal.h"
 
 namespace keyway::sim {
+namespace {
 
-void Cluster::InstallRelease(size_t slot, std::span<const Feature> features) {
-  machines_[slot].features = features;
+bool IsThisRelease(const core::Release& release) {
+  return release.supported_version == kClusterVersionNewest;
 }
 
-void Cluster::SwitchRelease(size_t slot, std::span<const Feature> features, uint64_t restart_ns) {
-  trace_.Note(scheduler_.now_ns(), slot + 1, features.empty() ? "is rolled back" : "is upgraded");
-  InstallRelease(slot, features);
+}  // namespace
+
+void Cluster::InstallRelease(size_t slot, const core::Release& release) { machines_[slot].release = release; }
+
+void Cluster::SwitchRelease(size_t slot, const core::Release& release, uint64_t restart_ns) {
+  trace_.Note(scheduler_.now_ns(), slot + 1, IsThisRelease(release) ? "is upgraded" : "is rolled back");
+  InstallRelease(slot, release);
   if (!IsUp(slot)) return;
   if (random_.Coin()) return StopMachine(slot, restart_ns);
   KillMachine(slot, false);
@@ -25,27 +30,33 @@ void Cluster::ChangeRelease() {
   if (random_.Chance(200'000)) return Ask(KW_REQ_FINALIZE_UPGRADE, 0, 0, false, [](int32_t, uint64_t) {});
   const size_t slot = random_.Below(nodes_.size());
   const uint64_t restart_ns = random_.Between(20, 2000) * kMillisecond;
-  if (machines_[slot].features.empty()) {
-    SwitchRelease(slot, kFeatures, restart_ns);
+  if (!IsThisRelease(machines_[slot].release)) {
+    SwitchRelease(slot, kThisRelease, restart_ns);
   } else if (random_.Chance(300'000)) {
-    SwitchRelease(slot, {}, restart_ns);
+    SwitchRelease(slot, kRelease08, restart_ns);
   }
 }
 
 void Cluster::UpgradeAll() {
   for (size_t slot = 0; slot < nodes_.size(); ++slot) {
-    if (machines_[slot].features.empty())
-      SwitchRelease(slot, kFeatures, random_.Between(20, 500) * kMillisecond);
+    if (!IsThisRelease(machines_[slot].release))
+      SwitchRelease(slot, kThisRelease, random_.Between(20, 500) * kMillisecond);
   }
 }
 
-// Returns whether the machine has stopped only because its release is too old. The operator then upgrades it.
+// Returns whether the machine has stopped only because of its own or another member's release. The operator then does
+// what the message says.
 bool Cluster::UpgradeIfRefused(size_t slot) {
-  const bool is_too_old = nodes_[slot]->failure_reason() == FailureReason::kFormatTooNew;
-  const bool is_expected = swarm_.release_ns != 0 && version_checker_.has_finalization_begun();
-  if (!is_too_old || !is_expected) return false;
-  InstallRelease(slot, kFeatures);
-  return true;
+  if (nodes_[slot]->failure_reason() != FailureReason::kFormatTooNew) return false;
+  if (swarm_.release_ns == 0) return machines_[slot].may_stop_for_release;
+  if (nodes_[slot]->failure().contains("stop all members")) {
+    scheduler_.After(0, [this] { UpgradeAll(); });
+    return swarm_.first_cluster_version < kClusterVersionFloor;
+  }
+  const bool is_expected =
+      version_checker_.proposed_version() > machines_[slot].started_release.supported_version;
+  if (is_expected) InstallRelease(slot, kThisRelease);
+  return is_expected;
 }
 
 }  // namespace keyway::sim

@@ -113,6 +113,8 @@ void DrawSilences(Random* random, Swarm* swarm) {
 void DrawMixedVersions(Random* random, Swarm* swarm) {
   swarm->release_ns = random->Between(300, 2500) * kMillisecond;
   swarm->finalize_after_ms = random->Chance(250'000) ? 0 : random->Between(1, 8000);
+  // About half of the runs begin with the data of a release before 0.8.
+  swarm->first_cluster_version = static_cast<uint32_t>(std::min<uint64_t>(1 + (swarm->release_ns / kMillisecond % 14), 8));
 }
 
 // Some absences fit into the budget, and others end with a snapshot.

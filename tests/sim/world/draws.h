@@ -38,7 +38,7 @@ struct Swarm;
     "engines of one member, or of all, that keep nothing over a restart")                                   \
   X(kSilences, "silences", true, "the transport tells of no frozen member, or also of those that are not")  \
   X(kMixedVersions, "mixed-versions", true,                                                                 \
-    "the cluster starts on release 0.1; members are upgraded and rolled back")                              \
+    "the cluster starts on release 0.8 or earlier; members are upgraded and rolled back")                   \
   X(kLogRetention, "log-retention", true, "the log is retained for absent members, within a small budget")  \
   X(kReadReplicas, "read-replicas", true, "several learners, which serve the clients as read replicas")     \
   X(kIndexCheckpoints, "index-checkpoints", true, "frequent index checkpoints of tiny segments")     \

@@ -18,7 +18,7 @@ namespace {
 
 class PrefixQuotas : public ::testing::Test {
  protected:
-  void Start(uint64_t seed, std::span<const Feature> release = kFeatures) {
+  void Start(uint64_t seed) {
     Swarm swarm;
     swarm.finalize_after_ms = 0;
     swarm.log_entries_kept = 0;  // A member that was down then needs a snapshot.
@@ -27,7 +27,6 @@ class PrefixQuotas : public ::testing::Test {
     cluster_.reset();
     cluster_ = std::make_unique<Cluster>(seed, swarm, false);
     script_ = std::make_unique<Script>(cluster_.get());
-    for (size_t slot = 0; slot < 3; ++slot) cluster_->InstallRelease(slot, release);
     cluster_->StartAll();
     ASSERT_TRUE(script_->Put(0, "first", "1"));
     Pass(kSecond);
@@ -40,7 +39,6 @@ class PrefixQuotas : public ::testing::Test {
     Pass(5 * kSecond);
   }
   void Resume(size_t slot) {
-    cluster_->InstallRelease(slot, kFeatures);
     ASSERT_TRUE(cluster_->StartAlone(slot)) << cluster_->node(slot).failure();
     Pass(5 * kSecond);
   }
@@ -113,17 +111,8 @@ TEST_F(PrefixQuotas, AllMembersAgreeAcrossCrashesCompactionsAndSnapshots) {
   }
 }
 
-TEST_F(PrefixQuotas, RulesAreRefusedWhileARollbackIsPossible) {
-  constexpr auto kReleaseWithoutQuotas = std::span<const Feature>(kFeatures).first(7);
-  static_assert(NewestClusterVersion(kReleaseWithoutQuotas) == kFeaturePrefixQuotas.cluster_version - 1);
-  Start(1, kReleaseWithoutQuotas);
-  for (size_t slot = 0; slot < 3; ++slot) {
-    Stop(slot);
-    Resume(slot);
-  }
-  EXPECT_EQ(SetRule(0, KW_RULE_QUOTA, "prefix:/a/", "bytes=1"), Failure(KW_DETAIL_FEATURE_NOT_ACTIVE));
-  EXPECT_EQ(SetRule(1, KW_RULE_LIMIT, "name", "value"), Failure(KW_DETAIL_FEATURE_NOT_ACTIVE));
-  ASSERT_TRUE(script_->ChangeMembers(0, KW_REQ_FINALIZE_UPGRADE, 0));
+TEST_F(PrefixQuotas, InvalidRulesAreRefused) {
+  Start(1);
   EXPECT_EQ(SetRule(1, KW_RULE_SETTING, "limits.quota_bytes", "1"), Failure(KW_DETAIL_BAD_RULE));
   EXPECT_EQ(SetRule(1, KW_RULE_QUOTA, "prefix:/a/", "many"), Failure(KW_DETAIL_BAD_RULE));
   EXPECT_TRUE(SetRule(1, KW_RULE_QUOTA, "prefix:/a/", "bytes=1").ok());

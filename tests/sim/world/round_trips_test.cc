@@ -125,15 +125,6 @@ TEST_F(RoundTrips, ALaterPutDoesNotAnnounceAnotherKindOfCommand) {
   EXPECT_GE(Await(compaction).end_ns - compaction.begin_ns, static_cast<int64_t>(2 * kRoundTripNs));
 }
 
-TEST_F(RoundTrips, WritesNeedTwoUntilTheUpgradeIsFinalized) {
-  const auto newer =
-      std::ranges::find(kFeatures, kFeatureFollowerCommits.cluster_version, &Feature::cluster_version);
-  cluster.InstallRelease(0, {std::begin(kFeatures), newer});
-  Start();
-  EXPECT_GE(Measure(Follower(1), Put()), 2);
-  EXPECT_LT(Measure(Follower(1), Get()), 1.15);
-}
-
 // The follower that renews is close to the leader, but its disk is too slow to commit the other follower's write.
 TEST_F(RoundTrips, ARenewalSeesTheGrantAndTheRevocationThatAFollowerAcknowledged) {
   Start();

@@ -16,14 +16,10 @@
 namespace keyway::sim {
 namespace {
 
-// The features of the last release without cluster settings.
-constexpr auto kReleaseWithoutSettings = std::span<const Feature>(kFeatures).first(6);
-static_assert(NewestClusterVersion(kReleaseWithoutSettings) == kFeatureClusterSettings.cluster_version - 1);
-
 class Settings : public ::testing::Test {
  protected:
   // Starts three voters. A fourth machine is spare.
-  void Start(std::span<const Feature> release = kFeatures) {
+  void Start() {
     Swarm swarm;
     swarm.spares = 1;
     swarm.finalize_after_ms = 0;
@@ -33,7 +29,6 @@ class Settings : public ::testing::Test {
     swarm.setting_ns = kSecond;  // This enables the checker.
     cluster_ = std::make_unique<Cluster>(1, swarm, false);
     script_ = std::make_unique<Script>(cluster_.get());
-    for (size_t slot = 0; slot < 3; ++slot) cluster_->InstallRelease(slot, release);
     cluster_->StartAll();
     ASSERT_TRUE(script_->Put(0, "first", "1"));
     Pass(kSecond);
@@ -44,9 +39,8 @@ class Settings : public ::testing::Test {
   }
 
   void Pass(uint64_t ns) { cluster_->RunUntil(cluster_->scheduler().now_ns() + ns, nullptr); }
-  void Restart(size_t slot, std::span<const Feature> release = kFeatures) {
+  void Restart(size_t slot) {
     cluster_->KillMachine(slot, true);
-    cluster_->InstallRelease(slot, release);
     ASSERT_TRUE(cluster_->StartAlone(slot)) << cluster_->node(slot).failure();
     Pass(4 * kSecond);
   }
@@ -105,19 +99,6 @@ TEST_F(Settings, AMemberWithASmallQuotaInItsFileJoinsWithoutAnAlarm) {
   Pass(20 * kSecond);
   EXPECT_EQ(QuotaAt(3), 5'000'000U);
   EXPECT_TRUE(script_->Put(0, "key", "value"));
-}
-
-TEST_F(Settings, AreRefusedWhileARollbackIsPossible) {
-  Start(kReleaseWithoutSettings);
-  for (size_t slot = 0; slot < 3; ++slot) Restart(slot);
-  EXPECT_EQ(Change(0, kQuotaSetting, "5000000"), Failure(KW_DETAIL_FEATURE_NOT_ACTIVE));
-  EXPECT_EQ(Change(1, kQuotaSetting, std::nullopt), Failure(KW_DETAIL_FEATURE_NOT_ACTIVE));
-  Restart(1, kReleaseWithoutSettings);
-  EXPECT_TRUE(script_->Put(1, "key", "value"));
-  Restart(1);
-  ASSERT_TRUE(script_->ChangeMembers(0, KW_REQ_FINALIZE_UPGRADE, 0));
-  EXPECT_TRUE(Change(1, kQuotaSetting, "5000000").ok());
-  EXPECT_EQ(QuotaAt(1), 5'000'000U);
 }
 
 }  // namespace

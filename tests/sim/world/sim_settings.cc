@@ -43,9 +43,6 @@ std::string SettingsChecker::Check(const core::Core& core, const SimSettingsHost
   const auto describe = [&](const char* fault) {
     return "settings: member " + HexId(core.member_id()) + " at index " + std::to_string(index) + " " + fault;
   };
-  if (!settings.empty() && !core.membership().IsActive(kFeatureClusterSettings)) {
-    return describe("has settings before the upgrade is finalized");
-  }
   if (by_index_.try_emplace(index, settings).first->second != settings) {
     return describe("has other settings than another member");
   }

@@ -141,6 +141,7 @@ std::string Swarm::Text() const {
   add("stranger", stranger_ns);
   add("mad member", mad_ns);
   add("upgrade or rollback", release_ns);
+  if (release_ns != 0) text += ", from cluster version " + std::to_string(first_cluster_version);
   add("setting change", setting_ns);
   if (makes_mistakes) text += ", an operator who errs";
   if (volatile_stores != 0) text += ", " + std::to_string(volatile_stores) + " volatile stores";

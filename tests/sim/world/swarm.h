@@ -89,6 +89,7 @@ struct Swarm {
   uint32_t preferred_leaders = 0;  // A bit for each slot that has a higher leader priority.
 
   uint64_t release_ns = 0;  // The mean time between two upgrades or rollbacks. 0: all run today's release.
+  uint32_t first_cluster_version = 8;  // With `release_ns`: the newest one that the initial members' release supports.
   uint64_t finalize_after_ms = 86'400'000;
   uint64_t setting_ns = 0;  // The mean time between two changes of a setting. 0: there are none.
 

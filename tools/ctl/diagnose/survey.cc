@@ -273,10 +273,7 @@ void ReadInspection(const Context& context, Survey* out) {
       view.is_standby = report.is_standby();
       view.suspects.insert(report.suspects().begin(), report.suspects().end());
       view.node_options = report.node_options();
-      // During an upgrade, only the connection tells.
-      view.answers_peers = report.is_unchecked()
-                               ? chosen->Count("etcd_network_active_peers", {"Remote", HexId(view.member.id())}) > 0
-                               : report.error().empty();
+      view.answers_peers = report.error().empty();
       if (view.plugins.empty() || doctor::HasOptions(report.plugins())) view.plugins = report.plugins();
       // A hung plugin can block the client port and its pages, and then only the report names the plugin.
       const auto is_open_call = [](const keywaypb::Sample& sample) {

@@ -33,6 +33,7 @@
 #include "keyway/etcd_file.hpp"
 #include "keyway/etcd_wal.hpp"
 #include "keyway/features.h"
+#include "keyway/replay_gates.h"
 #include "keyway/key_source.hpp"
 #include "keyway/migration.h"
 #include "keyway/replace_file.hpp"
@@ -172,12 +173,13 @@ class Sender {
     Item name('n');
     name.Bytes(state.ComputeId()).Number(revision).Number(flags.marks_compacted ? 1 : 0);
     const char* const adopted_ids = GetAdoptedIds();
-    uint64_t cluster_version = adopted_ids != nullptr ? kClusterVersionNewest : state.cluster_version();
+    // An adoption keeps etcd's IDs, so both releases that can meet in it must begin at the same version.
+    uint64_t cluster_version = adopted_ids != nullptr ? kClusterVersionFloor : state.cluster_version();
     if (maybe_copy_ != nullptr) {
       for (const std::string& prefix : std::set(flags.prefix_copy.prefixes.begin(), flags.prefix_copy.prefixes.end()))
         name.Bytes(prefix);
       // The copy needs a record of its history from the start, whatever the source had.
-      cluster_version = std::max<uint64_t>(cluster_version, kFeatureHistoryRecord.cluster_version);
+      cluster_version = std::max<uint64_t>(cluster_version, std::to_underlying(ReplayGate::kHistoryRecord));
     }
     Item head('h');
     head.Bytes(name.bytes())

@@ -118,9 +118,8 @@ int InspectSites(Client* client, keywaypb::InspectClusterResponse* cluster) {
   if (code != kOk) return client->Report(code);
   if (!cluster->sites().empty()) return kOk;
   return Fail(kError,
-              "the cluster has no sites. Set [cluster] site on each member and restart it. After an upgrade, "
-              "also run "
-              "`keywayctl cluster finalize`. See /usr/share/doc/keyway/operate/standby-site.md");
+              "the cluster has no sites. Set [cluster] site on each member and restart it. "
+              "See /usr/share/doc/keyway/operate/standby-site.md");
 }
 
 const keywaypb::SiteStatus* FindSiteOrReport(const keywaypb::InspectClusterResponse& cluster,

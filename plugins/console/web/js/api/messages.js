@@ -74,7 +74,6 @@
  * @property {string} [site]
  * @property {number} [leader_priority]
  * @property {string} [error]
- * @property {boolean} [is_unchecked]
  * @property {string} [lag]
  * @property {string} [version]
  * @property {string} [time_ms]

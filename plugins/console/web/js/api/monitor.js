@@ -126,7 +126,7 @@ export const getMemberId = (report) => BigInt(report.member.ID ?? 0);
 export const getMemberName = (report) => report.member.name || getMemberId(report).toString(16);
 
 /** @param {MemberReport} report */
-export const isUnreachable = (report) => Boolean(report.error) && !report.is_unchecked;
+export const isUnreachable = (report) => Boolean(report.error);
 
 export const listMembers = () =>
   (monitor.report?.members ?? []).toSorted((left, right) =>

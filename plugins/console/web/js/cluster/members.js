@@ -27,11 +27,9 @@ const QUOTA_SHARE_HIGH = 0.8;
 
 /** @param {MemberReport} report */
 function renderRole(report) {
-  const { member, role, is_unchecked } = report;
+  const { role } = report;
   if (isUnreachable(report)) return renderBadge("Unreachable", "bad");
-  if (role === "leader" || (is_unchecked && member.ID === monitor.report?.leader))
-    return renderBadge("Leader", "info");
-  if (is_unchecked) return renderBadge("Not checked");
+  if (role === "leader") return renderBadge("Leader", "info");
   if (role === "fenced") return renderBadge("Fenced", "warn");
   if (role === "standby") return renderBadge("Standby");
   if (role === "read replica") return renderBadge("Read replica");

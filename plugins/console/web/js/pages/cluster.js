@@ -33,7 +33,6 @@ function renderSummary(report) {
       : spare === 0
         ? "tolerates no failure"
         : `tolerates ${formatPlural(spare, "failure")}`;
-  const isPartial = members.some(({ is_unchecked }) => is_unchecked);
   // A member may respond and still be unable to stand in for another.
   const isDoubtful =
     spare > 0 &&
@@ -46,13 +45,9 @@ function renderSummary(report) {
     [
       "Status",
       h("span", { class: `health ${health.tone}` }, health.text),
-      isPartial ? "upgrade not finalized" : isDoubtful ? "redundancy not verified" : tolerance,
+      isDoubtful ? "redundancy not verified" : tolerance,
     ],
-    [
-      "Members",
-      `${members.filter(({ error }) => !error).length} of ${members.length}`,
-      isPartial ? "checked" : "reachable",
-    ],
+    ["Members", `${members.filter(({ error }) => !error).length} of ${members.length}`, "reachable"],
     [
       "Leader",
       leader ? renderName(getMemberName(leader)) : "None",
