@@ -33,7 +33,7 @@ PACKAGES_TEST := python3-venv ca-certificates abigail-tools libsqlite3-dev lible
 	util-linux iproute2 curl xz-utils zstd binutils e2fsprogs
 # The tests of the Helm chart run real pods. Debian's containerd would replace the one of Docker's repository.
 PACKAGES_PODS = containernetworking-plugins $(if $(shell command -v containerd),,containerd runc)
-PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) $(PACKAGES_PODS) linux-perf $(if $(shell command -v chromium),,chromium)
+PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) $(PACKAGES_PODS) gdb linux-perf $(if $(shell command -v chromium),,chromium)
 PACKAGES_ARM64 = $(PACKAGES_CLANG) binutils-aarch64-linux-gnu qemu-user-static python3 binutils util-linux iproute2 curl
 # The arm64 libraries of the image, which has no gRPC.
 LIBRARIES_ARM64 = $(filter-out libgrpc++-dev libgtest-dev libgmock-dev,$(filter %-dev,$(PACKAGES_BUILD)))

@@ -34,9 +34,8 @@ absl::Status FailWithErrno(std::string_view action, const fs::path& path) {
   return absl::UnavailableError(std::format("cannot {} {}: {}", action, path.string(), std::strerror(errno)));
 }
 
-// The parts of a library that the dynamic linker reads.
 struct Image {
-  std::string bytes;  // The file without its symbols and debug information.
+  std::string bytes;  // The whole file, because a debugger that runs keywayd reads the copy's symbols.
   std::vector<std::string> needed_names;
   std::vector<std::string> run_paths;
 };
@@ -54,12 +53,10 @@ absl::StatusOr<Image> ReadImage(const fs::path& path) {
   if (!read(0, &header) || std::memcmp(header.e_ident, ELFMAG, SELFMAG) != 0) return damaged;
   std::vector<Elf64_Phdr> segments(header.e_phnum);
   if (!read(header.e_phoff, segments.data(), segments.size())) return damaged;
-  uint64_t end = header.e_phoff + (segments.size() * sizeof(Elf64_Phdr));
+  const auto end = static_cast<uint64_t>(file_bytes);
   std::vector<Elf64_Dyn> entries;
   for (const Elf64_Phdr& segment : segments) {
-    if (std::cmp_greater(std::max(segment.p_filesz, segment.p_offset + segment.p_filesz), file_bytes))
-      return damaged;
-    end = std::max(end, segment.p_offset + segment.p_filesz);
+    if (segment.p_offset > end || segment.p_filesz > end - segment.p_offset) return damaged;
     if (segment.p_type != PT_DYNAMIC) continue;
     entries.resize(segment.p_filesz / sizeof(Elf64_Dyn));
     if (!read(segment.p_offset, entries.data(), entries.size())) return damaged;
@@ -99,6 +96,10 @@ class Mirror {
   }
 
   absl::Status Create() {
+    std::error_code error;
+    // A debugger follows these paths too, and must not get its own descriptors.
+    descriptors_ = "/proc" / fs::read_symlink("/proc/self", error) / "fd";
+    if (error) return absl::UnavailableError("/proc is not mounted");
     for (const char* const parent :
          std::array<const char*, 4>{std::getenv("TMPDIR"), "/tmp", "/dev/shm", "."}) {
       if (parent == nullptr) continue;
@@ -113,7 +114,6 @@ class Mirror {
     if (top_.empty()) return absl::UnavailableError("cannot create a private directory in TMPDIR or /tmp");
     // A run path may have more ".." than the library's path has directories. It must not reach other users' files.
     root_ = top_ / "_/_/_/_/_/_/_/_";
-    std::error_code error;
     fs::create_directories(root_, error);  // AddDirectory() or the first link reports a failure.
     directories_.emplace(root_, "/");
     return absl::OkStatus();
@@ -129,7 +129,7 @@ class Mirror {
     if (fs::is_symlink(link, error)) return absl::OkStatus();
     KW_ASSIGN_OR_RETURN(const Image image, ReadImage(file));
     KW_ASSIGN_OR_RETURN(const int copy, AddCopy(file, image.bytes));
-    if (symlink(process::FormatDescriptorPath(copy).c_str(), link.c_str()) != 0)
+    if (symlink((descriptors_ / std::to_string(copy)).c_str(), link.c_str()) != 0)
       return FailWithErrno("create", link);
     for (const std::string& run_path : image.run_paths) {
       for (const auto entry : absl::StrSplit(run_path, ':')) {
@@ -153,8 +153,6 @@ class Mirror {
 
   absl::StatusOr<CopiedLibrary> Open(const fs::path& file, int flags) {
     std::error_code error;
-    const fs::path process = fs::read_symlink("/proc/self", error);
-    if (error) return absl::UnavailableError("/proc is not mounted");
     // Constructors may read or load other files through $ORIGIN.
     for (const auto& [mirrored, real] : directories_) {
       for (const fs::path& entry : layout::ListEntries(real))
@@ -164,7 +162,7 @@ class Mirror {
     const int root = open(root_.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
     const layout::OpenFile real_root("/", O_PATH | O_DIRECTORY);
     if (root < 0 || real_root.get() < 0) return FailWithErrno("open", root_);
-    const std::string name = std::format("/proc/{}/fd/{}{}", process.string(), root, file.string());
+    const std::string name = std::format("{}/{}{}", descriptors_.string(), root, file.string());
     CopiedLibrary library = {.handle = dlopen(name.c_str(), flags)};
     dup3(real_root.get(), root, O_CLOEXEC);
     if (library.handle == nullptr) return absl::UnavailableError(std::format("cannot load {}", dlerror()));
@@ -201,8 +199,9 @@ class Mirror {
     return copy;
   }
 
-  fs::path top_;   // The private directory that holds the mirror.
-  fs::path root_;  // The mirror of "/".
+  fs::path descriptors_;  // The directory /proc/PID/fd.
+  fs::path top_;          // The private directory that holds the mirror.
+  fs::path root_;         // The mirror of "/".
   std::map<fs::path, fs::path>
       directories_;                 // Each directory of the mirror, and the real one that it stands for.
   std::map<fs::path, int> copies_;  // Each copied file, and the descriptor of its copy.

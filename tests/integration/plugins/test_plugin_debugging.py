@@ -52,6 +52,20 @@ def test_a_crash_trace_resolves_to_source_lines(make_cluster, tmp_path):
     assert f"FailAt in {tmp_path}/faulty.so: no symbols" in resolve_crash_trace(node.log(), tmp_path)
 
 
+def test_gdb_runs_a_member_and_sees_a_third_party_plugin(make_cluster, tmp_path):
+    library = build_faulty_plugin(tmp_path, "KW_ADMISSION", "-g")
+    node = make_cluster(1, start=False, of="keyway", tls="0", encryption="0", check="off").one
+    config = node.config() + f'[[admission]]\nplugin = "{library}"\n'
+    node.config = lambda: config
+    node.directory.mkdir()
+    command = ["gdb", "-nx", "-batch", "--readnever", "-ex=run", "-ex=backtrace 1", "--args", *node.command()]
+    environment = os.environ | {"FAULT": "crash", "FAULT_SITE": "start"}
+
+    output = subprocess.check_output(command, env=environment, text=True, timeout=120)
+
+    assert re.search(r"#0 .* FailAt ", output), output
+
+
 def test_perf_shows_the_functions_of_a_third_party_plugin(make_cluster, tmp_path):
     sandbox.require_root()
     # Like the service, the member has its own mounts.
