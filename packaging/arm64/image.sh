@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Packs a cross-compiled build into FOLDER/keyway-image-arm64.tar: image.sh SYSROOT BUILD FOLDER
+# Packs a cross-compiled build into FOLDER/keyway-image-arm64.tar and FOLDER/symbols: image.sh SYSROOT BUILD FOLDER
 # BUILD must be inside the source tree. If FOLDER has the image of `make package`, both images are also combined into
 # keyway-image-multiarch.tar.
 set -euo pipefail
@@ -35,6 +35,7 @@ sed "s/^version = .*/version = \"$version\"/; s/^\[checks\]/&\nsmoke = false/" "
   >"$work/standard/image.toml"
 in_sysroot "$build/bin/keywayctl" dist build "$work/standard/image.toml" --output "$work" >/dev/null
 mv "$work/keyway-$version-image.tar" "$out/keyway-image-arm64.tar"
+cp -R "$work/symbols" "$out"
 rm -rf "$work"
 if [ -e "$out/keyway-image.tar" ]; then
   python3 "$here/combine_images.py" "$out/keyway-image-multiarch.tar" "$out"/keyway-image{,-arm64}.tar
