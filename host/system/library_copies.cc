@@ -14,8 +14,10 @@
 #include <format>
 #include <map>
 #include <string>
+#include <utility>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "kernel/plugin/manifest.h"
@@ -36,6 +38,7 @@ absl::Status FailWithErrno(std::string_view action, const fs::path& path) {
 
 struct Image {
   std::string bytes;  // The whole file, because a debugger that runs keywayd reads the copy's symbols.
+  std::string soname;
   std::vector<std::string> needed_names;
   std::vector<std::string> run_paths;
 };
@@ -69,10 +72,14 @@ absl::StatusOr<Image> ReadImage(const fs::path& path) {
   });
   if (home == segments.end()) return damaged;
   for (const Elf64_Dyn& entry : entries) {
-    if (entry.d_tag != DT_NEEDED && entry.d_tag != DT_RUNPATH && entry.d_tag != DT_RPATH) continue;
+    if (!std::ranges::contains(std::array{DT_SONAME, DT_NEEDED, DT_RUNPATH, DT_RPATH}, entry.d_tag)) continue;
     const uint64_t offset = home->p_offset + (table->d_un.d_ptr - home->p_vaddr) + entry.d_un.d_val;
     if (offset >= end) return damaged;
-    (entry.d_tag == DT_NEEDED ? image.needed_names : image.run_paths).emplace_back(&image.bytes[offset]);
+    if (entry.d_tag == DT_SONAME) {
+      image.soname = &image.bytes[offset];
+    } else {
+      (entry.d_tag == DT_NEEDED ? image.needed_names : image.run_paths).emplace_back(&image.bytes[offset]);
+    }
   }
   return image;
 }
@@ -84,9 +91,29 @@ fs::path ExpandOrigin(const std::string& text, const fs::path& file) {
   return absl::StrReplaceAll(text, {{"$ORIGIN", origin}, {"${ORIGIN}", origin}});
 }
 
+struct SearchPath {
+  std::vector<fs::path> mirrored;  // The directories that start with $ORIGIN.
+  std::vector<fs::path> absolute;  // The dynamic linker finds the real files in these.
+};
+
+// Returns the library `name` if it is in an absolute directory, and no directory has another file of that name.
+fs::path FindOutsideOfMirror(const std::string& name, const SearchPath& search_path) {
+  std::error_code error;
+  fs::path found;
+  for (const fs::path& directory : search_path.absolute) {
+    if (fs::exists(directory / name, error)) found = fs::canonical(directory, error) / name;
+  }
+  const auto has_other = [&](const fs::path& directory) {
+    return fs::exists(directory / name, error) && !fs::equivalent(directory / name, found, error);
+  };
+  const bool is_ambiguous = std::ranges::any_of(search_path.absolute, has_other) ||
+                            std::ranges::any_of(search_path.mirrored, has_other);
+  return is_ambiguous ? fs::path() : found;
+}
+
 class Mirror {
  public:
-  Mirror() = default;
+  explicit Mirror(fs::path plugin) : plugin_(std::move(plugin)) {}
   Mirror(const Mirror&) = delete;
   Mirror& operator=(const Mirror&) = delete;
   ~Mirror() {
@@ -122,7 +149,7 @@ class Mirror {
   // Copies `file`, and each library that it needs from `search_path` or from a directory of its own run path. If several
   // directories have a library, the dynamic linker chooses among the copies.
   // NOLINTNEXTLINE(misc-no-recursion): each place in the mirror is visited once.
-  absl::Status AddLibrary(const fs::path& file, std::vector<fs::path> search_path) {
+  absl::Status AddLibrary(const fs::path& file, SearchPath search_path) {
     KW_ASSIGN_OR_RETURN(const fs::path directory, AddDirectory(file.parent_path()));
     const fs::path link = directory / file.filename();
     std::error_code error;
@@ -131,27 +158,33 @@ class Mirror {
     KW_ASSIGN_OR_RETURN(const int copy, AddCopy(file, image.bytes));
     if (symlink((descriptors_ / std::to_string(copy)).c_str(), link.c_str()) != 0)
       return FailWithErrno("create", link);
+    sonames_.emplace(link, image.soname);
     for (const std::string& run_path : image.run_paths) {
       for (const auto entry : absl::StrSplit(run_path, ':')) {
         const fs::path expanded = ExpandOrigin(std::string(entry), file);
+        if (absl::StartsWith(entry, "/")) search_path.absolute.emplace_back(std::string(entry));
         if (expanded.empty()) continue;
         KW_RETURN_IF_ERROR(AddDirectory(expanded).status());
-        search_path.push_back(expanded);
+        search_path.mirrored.push_back(expanded);
       }
     }
     for (const std::string& name : image.needed_names) {
       std::vector<fs::path> candidates = {ExpandOrigin(name, file)};
       if (!name.contains('/')) {
-        for (const fs::path& searched : search_path) candidates.push_back(searched / name);
+        for (const fs::path& searched : search_path.mirrored) candidates.push_back(searched / name);
       }
       for (const fs::path& candidate : candidates) {
         if (fs::exists(candidate, error)) KW_RETURN_IF_ERROR(AddLibrary(candidate, search_path));
       }
+      const fs::path outside = FindOutsideOfMirror(name, search_path);
+      if (!IsBesidePlugin(outside, plugin_)) continue;
+      KW_RETURN_IF_ERROR(AddLibrary(outside, search_path));
+      if (sonames_[root_ / outside.relative_path()] == name) preloads_.push_back(outside);
     }
     return absl::OkStatus();
   }
 
-  absl::StatusOr<CopiedLibrary> Open(const fs::path& file, int flags) {
+  absl::StatusOr<CopiedLibrary> Open(int flags) {
     std::error_code error;
     // Constructors may read or load other files through $ORIGIN.
     for (const auto& [mirrored, real] : directories_) {
@@ -162,8 +195,14 @@ class Mirror {
     const int root = open(root_.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
     const layout::OpenFile real_root("/", O_PATH | O_DIRECTORY);
     if (root < 0 || real_root.get() < 0) return FailWithErrno("open", root_);
-    const std::string name = std::format("{}/{}{}", descriptors_.string(), root, file.string());
-    CopiedLibrary library = {.handle = dlopen(name.c_str(), flags)};
+    const auto load = [&](const fs::path& file) {
+      return dlopen(std::format("{}/{}{}", descriptors_.string(), root, file.string()).c_str(), flags);
+    };
+    // A library that cannot be loaded on its own is left to the plugin, which gets it from its file.
+    for (const fs::path& file : preloads_) {
+      if (dlopen(file.filename().c_str(), RTLD_LAZY | RTLD_NOLOAD) == nullptr) load(file);
+    }
+    CopiedLibrary library = {.handle = load(plugin_)};
     dup3(real_root.get(), root, O_CLOEXEC);
     if (library.handle == nullptr) return absl::UnavailableError(std::format("cannot load {}", dlerror()));
     for (const auto& [copied, descriptor] : copies_) library.files.insert(copied);
@@ -199,22 +238,33 @@ class Mirror {
     return copy;
   }
 
-  fs::path descriptors_;  // The directory /proc/PID/fd.
-  fs::path top_;          // The private directory that holds the mirror.
-  fs::path root_;         // The mirror of "/".
-  std::map<fs::path, fs::path>
-      directories_;                 // Each directory of the mirror, and the real one that it stands for.
-  std::map<fs::path, int> copies_;  // Each copied file, and the descriptor of its copy.
+  const fs::path plugin_;
+  fs::path descriptors_;                      // The directory /proc/PID/fd.
+  fs::path top_;                              // The private directory that holds the mirror.
+  fs::path root_;                             // The mirror of "/".
+  std::map<fs::path, fs::path> directories_;  // The real directory for each one of the mirror.
+  std::map<fs::path, std::string> sonames_;   // The soname for each link to a copy.
+  std::vector<fs::path> preloads_;            // Each library comes after those that it needs.
+  std::map<fs::path, int> copies_;            // Each copied file, and the descriptor of its copy.
 };
 
 }  // namespace
 }  // namespace copies
 
 absl::StatusOr<CopiedLibrary> OpenLibraryCopy(const std::filesystem::path& file, int flags) {
-  copies::Mirror mirror;
+  copies::Mirror mirror(file);
+  const char* const variable = std::getenv("LD_LIBRARY_PATH");
+  const std::vector<std::string> directories =
+      absl::StrSplit(variable == nullptr ? "" : variable, ':', absl::SkipEmpty());
   KW_RETURN_IF_ERROR(mirror.Create());
-  KW_RETURN_IF_ERROR(mirror.AddLibrary(file, {}));
-  return mirror.Open(file, flags);
+  KW_RETURN_IF_ERROR(mirror.AddLibrary(file, {.absolute = {directories.begin(), directories.end()}}));
+  return mirror.Open(flags);
+}
+
+bool IsBesidePlugin(const std::filesystem::path& library, const std::filesystem::path& plugin) {
+  const std::filesystem::path directory = plugin.parent_path();
+  return library.native().starts_with((directory / "").native()) ||
+         library.native().starts_with((directory.parent_path() / "lib/").native());
 }
 
 std::string_view RemoveMirrorPrefix(std::string_view name) {

@@ -72,20 +72,20 @@ void WarnOfFileInUse(const fs::path& file, const std::string& reason) {
 
 // Falls back to the file itself, which also gives the better message if the library cannot be loaded at all.
 void* OpenThirdPartyLibrary(const fs::path& file, int flags) {
+  const link_map* last = GetLinkMap(dlopen(nullptr, RTLD_LAZY));
+  while (last->l_next != nullptr) last = last->l_next;
   const absl::StatusOr<CopiedLibrary> copy = OpenLibraryCopy(file, flags);
   if (!copy.ok()) {
     void* const handle = dlopen(file.c_str(), flags);
     if (handle != nullptr) WarnOfFileInUse(file, std::string(copy.status().message()));
     return handle;
   }
-  // The libraries that the plugin has brought along follow it in the dynamic linker's list.
-  for (const link_map* next = GetLinkMap(copy->handle)->l_next; next != nullptr; next = next->l_next) {
+  for (const link_map* next = last->l_next; next != nullptr; next = next->l_next) {
     std::error_code ignored;
     const fs::path library = fs::canonical(next->l_name, ignored);
-    const bool is_of_plugin =
-        RemoveMirrorPrefix(next->l_name) != next->l_name || library.parent_path() == file.parent_path();
-    if (is_of_plugin && !copy->files.contains(library))
-      WarnOfFileInUse(library, "the plugin does not link it through $ORIGIN");
+    const bool is_mirrored = RemoveMirrorPrefix(next->l_name) != next->l_name;
+    if (is_mirrored ? !copy->files.contains(library) : IsBesidePlugin(library, file))
+      WarnOfFileInUse(library, "the plugin links it neither through $ORIGIN nor by its soname");
   }
   return copy->handle;
 }

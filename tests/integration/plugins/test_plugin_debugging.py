@@ -39,7 +39,7 @@ def find_line(text):
 
 
 def test_a_crash_trace_resolves_to_source_lines(make_cluster, tmp_path):
-    node, _ = start_faulty_node(make_cluster, tmp_path, "crash")
+    node, library = start_faulty_node(make_cluster, tmp_path, "crash")
     node.wait_exit()
 
     resolved = resolve_crash_trace(node.log(), tmp_path)
@@ -48,8 +48,13 @@ def test_a_crash_trace_resolves_to_source_lines(make_cluster, tmp_path):
     assert f" call at {SOURCE}:{find_line('FailAt("table")')}" in resolved, resolved
     assert "/host/admission/gate.cc:" in resolved, resolved
 
+    crashed = library.read_bytes()
     build_faulty_plugin(tmp_path, "KW_ADMISSION", "-g", "-Wl,--build-id", version="2.0.0")
     assert f"FailAt in {tmp_path}/faulty.so: no symbols" in resolve_crash_trace(node.log(), tmp_path)
+
+    (tmp_path / "kept").mkdir()
+    (tmp_path / "kept" / library.name).write_bytes(crashed)
+    assert f" FailAt at {SOURCE}:" in resolve_crash_trace(node.log(), tmp_path, tmp_path / "kept")
 
 
 def test_gdb_runs_a_member_and_sees_a_third_party_plugin(make_cluster, tmp_path):

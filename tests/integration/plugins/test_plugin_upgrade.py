@@ -89,13 +89,35 @@ def test_a_plugin_that_cannot_be_copied_loads_from_its_file(
     assert warnings == [str(library)]
 
 
-def test_a_library_that_was_not_copied_is_named(make_cluster: Any, tmp_path: pathlib.Path) -> None:
+@pytest.mark.parametrize("folder", ["lib", "plugins", "."])
+def test_a_library_that_was_not_copied_is_named(
+    make_cluster: Any, tmp_path: pathlib.Path, folder: str
+) -> None:
     library, helper, inner = build_with_helper(tmp_path, f"{tmp_path}/lib")
-    library = library.rename(helper.with_name(library.name))
+    library = library.rename(tmp_path / folder / library.name)
 
     warnings = re.findall(r"plugin_file_in_use file=(\S+)", check_config(make_cluster, library))
 
     assert warnings == [str(helper), str(inner)]
+
+
+@pytest.mark.parametrize("found_by", ["absolute-run-path", "variable"])
+def test_a_library_with_a_soname_is_copied_however_it_is_found(
+    make_cluster: Any, tmp_path: pathlib.Path, found_by: str
+) -> None:
+    (tmp_path / "helper.c").write_text("static int calls = 1;\nvoid call_helper(void) { ++calls; }\n")
+    helper = compile_library(tmp_path / "helper.c", tmp_path / "sub/libhelper.so", "-Wl,-soname,libhelper.so")
+    run_path = "$ORIGIN/sub" if found_by == "variable" else helper.parent
+    flags = ["-DHAS_HELPER", str(helper), f"-Wl,--enable-new-dtags,-rpath,{run_path}"]
+    node = make_node(make_cluster, build_faulty_plugin(tmp_path, "KW_ADMISSION", *flags))
+    node.wrapper = ["env", f"LD_LIBRARY_PATH={helper.parent}"] if found_by == "variable" else []
+    node.start()
+
+    helper.write_bytes(b"")
+    node.client.put(b"k", b"v")
+
+    assert str(helper) not in pathlib.Path(f"/proc/{node.pid}/maps").read_text()
+    assert "plugin_file_in_use" not in node.log()
 
 
 @pytest.mark.parametrize("refused_calls", [[], ["memfd_create"]], ids=["memfd", "no-memfd"])
