@@ -298,7 +298,7 @@ void Service::Begin(Answer answer) {
 bool Service::Step() {
   if (requests.has_overdue()) Expire();
   if (reads.has_confirmed()) availability.set_confirmed(true);
-  if (!availability.HoldsWatches()) ResumeUnconfirmed();
+  if (!availability.HoldsRequests()) ResumeUnconfirmed();
   space_alarm.Step();
   upgrade.Step();
   own_proposals.NameHistory();

@@ -13,6 +13,7 @@
 #include "doctor/rules.h"
 #include "doctor/setup.h"
 #include "doctor/sites.h"
+#include "keyway/features.h"
 #include "keyway/migration.h"
 
 namespace keyway::doctor {
@@ -364,6 +365,11 @@ void CheckProgress(const Survey& survey, const MemberView& member, Diagnosis* di
         "does not catch up, because its disk cannot hold a snapshot beside its data",
         "Free disk space, or wait until another member of its site has caught up. If it has the site's last "
         "copy, `keywayctl site catch-up SITE` lets it discard that");
+  }
+  if (member.IsImpaired("starting") && FindReadError(member) == "" &&
+      member.Count("keyway_cluster_version") < kClusterVersionFloor) {
+    return lags("serves no clients until the cluster has finalized the previous upgrade",
+                "Start or remove the members that are down, or upgrade all voters");
   }
   // A busy member is always some entries behind. A read proves that it reaches the commits in time.
   const std::optional<std::string> error = FindReadError(member);

@@ -288,9 +288,12 @@ bool Availability::NeedsOwnUsers(const kw_request& request, const Verb& verb) co
 }
 
 // Diagnosis, a failover and local maintenance must work while the version cannot rise. So must a read that saves the keys
-// of a damaged member.
+// of a damaged member. A leader of the previous release may be serving meanwhile: it renews leases, and the removal of an
+// absent member lets it finalize.
 bool Availability::NeedsFloor(const kw_request& request, const Verb& verb) const {
   if (IsReport(request) || IsNeededInOutage(request)) return false;
+  const bool is_for_leader = request.kind == KW_REQ_LEASE_KEEP_ALIVE || request.kind == KW_REQ_MEMBER_REMOVE;
+  if (is_for_leader && parts_.raft->role() == raft::Role::kFollower) return false;
   if (!IsServedLocally(request, verb)) return true;
   return verb.is_of_keys && request.caller.kind != KW_CALLER_INTERNAL && HasIntactState();
 }
@@ -309,7 +312,8 @@ bool Availability::NeedsCluster(const kw_request& request, const Verb& verb) con
 bool Availability::CanRelayToLeader(const kw_request& request) const {
   if (request.kind != KW_REQ_LEASE_KEEP_ALIVE || parts_.raft->role() != raft::Role::kFollower) return false;
   const bool knows_caller = request.caller.shown_at <= parts_.state->users.revision();
-  return knows_caller && HasLeader() && !parts_.state->is_partial && parts_.self->node.serving != 0;
+  const bool has_started = parts_.self->node.serving != 0 || (is_confirmed_ && IsBelowFloor());
+  return knows_caller && HasLeader() && !parts_.state->is_partial && has_started;
 }
 
 bool Availability::CanAwaitLeader(const kw_request& request) const {

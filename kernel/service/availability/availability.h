@@ -94,10 +94,12 @@ class Availability {
   [[nodiscard]] bool AwaitsConfirmation(const kw_request& request, const Verb& verb) const {
     return (!is_confirmed_ && NeedsOwnUsers(request, verb)) || (IsBelowFloor() && NeedsFloor(request, verb));
   }
-  // Returns whether a new watch has to wait for either of these.
-  [[nodiscard]] bool HoldsWatches() const {
+  // Returns whether any request has to wait for either of these.
+  [[nodiscard]] bool HoldsRequests() const {
     return MayHaveOldUsers() || (IsBelowFloor() && HasIntactState());
   }
+  // A leader of the previous release may stay below the floor for long, and the version does not affect a watch.
+  [[nodiscard]] bool HoldsWatches() const { return HoldsRequests() && !IsCurrentFollower(); }
   [[nodiscard]] bool RefusesWatch(bool is_redirectable) const;
   // Returns whether the open watches of this kind must end in this tick.
   [[nodiscard]] bool EndsWatches(bool is_redirectable) const;
@@ -130,6 +132,9 @@ class Availability {
   }
   [[nodiscard]] bool HasIntactState() const {
     return !parts_.state->is_partial && parts_.self->node.corrupt == 0;
+  }
+  [[nodiscard]] bool IsCurrentFollower() const {
+    return is_confirmed_ && parts_.raft->role() == raft::Role::kFollower;
   }
   [[nodiscard]] bool NeedsFloor(const kw_request& request, const Verb& verb) const;
   [[nodiscard]] bool NeedsConfirmation() const;

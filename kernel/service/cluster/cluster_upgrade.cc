@@ -250,11 +250,9 @@ void ClusterUpgrade::AskLeaderForFloor(bool is_caught_up) {
   parts_.peers->RequestFinalization();
   if (++floor_requests_ % kFloorLogElections != 0) return;
   Log(parts_.self->logger, KW_LOG_WARN, "upgrade_required",
-      {{"reason", std::format("the cluster is at version {}, and this release serves clients only from "
-                              "version {} on. The leader "
-                              "runs the previous release, which finalizes only while all members run. Start "
-                              "or remove the members "
-                              "that are down, or upgrade the leader",
+      {{"reason", std::format("the cluster is at version {}, and this release serves only from version {} "
+                              "on. The leader runs the previous release, which finalizes only while all "
+                              "members run. Start or remove the members that are down, or upgrade all voters",
                               version(), floor_version())}});
 }
 

@@ -12,6 +12,7 @@ from harness import paths
 from harness.auth import refusal
 from harness.client import Client, grpc, rpc
 from harness.cluster import add_member, outrun, wait_settled, wait_until
+from harness.ctl import run_keywayctl
 from harness.releases import LATEST_RELEASE_CLUSTER_VERSION as OLD_VERSION
 from harness.releases import build_latest_release
 from harness.versions import NEWEST_VERSION, read_versions, run_ctl
@@ -252,6 +253,39 @@ def test_an_upgraded_follower_has_the_old_leader_finalize_its_version(make_old_c
     restart(learner, paths.KEYWAYD)
 
     assert read_versions(a.endpoint)["cluster_version"] == OLD_VERSION
+
+
+def test_a_follower_that_waits_for_the_old_leader_keeps_leases_and_watches_and_accepts_the_remedy(
+    make_old_cluster,
+):
+    a, b, c = make_old_cluster(3, start=False)
+    wait_settled([a.launch(), b.launch()])
+    a.client.put(b"old", b"value")
+    lease = a.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID
+    absent = next(member for member in read_versions(a.endpoint)["members"] if member.get("name") == c.name)
+    status = a.client.Maintenance.Status(rpc.StatusRequest())
+    follower = b if status.leader == status.header.member_id else a
+    assert follower.stop() == 0
+    follower.program = paths.KEYWAYD
+    # The shorter log keeps the upgraded member from winning an election.
+    with contextlib.suppress(grpc.RpcError):
+        (a if follower is b else b).client.put(b"key", b"value", timeout=0.1)
+    follower.launch()
+    wait_until("the follower waits", lambda: "upgrade_required" in follower.log())
+
+    renewals = follower.client.Lease.LeaseKeepAlive(iter([rpc.LeaseKeepAliveRequest(ID=lease)]), timeout=20)
+    assert next(renewals).TTL == 600
+    watch = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"old", start_revision=1))
+    assert any(reply.events for reply in follower.client.Watch.Watch(iter([watch]), timeout=30))
+    assert (
+        "serves no clients until"
+        in run_keywayctl(f"--endpoints={follower.endpoint}", "doctor", code=1).stdout
+    )
+    follower.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=absent["ID"]), timeout=20)
+
+    wait_until(
+        "the version rises", lambda: read_versions(follower.endpoint)["cluster_version"] == OLD_VERSION
+    )
 
 
 def test_an_unfinalized_cluster_is_raised_without_a_lost_member_and_can_roll_back(make_old_cluster, old):

@@ -10,9 +10,10 @@ import pytest
 from harness import paths
 
 # In a mount namespace of its own, this makes the image's data directory hold a node of keywayd. The configuration and its
-# shipped copy are both missing, so they are equal.
+# shipped copy are both missing, so they are equal. The dynamic linker keeps its cache, which finds the compiler's libraries.
 IN_CONTAINER = (
-    "mount -t tmpfs none /var/lib; mount -t tmpfs none /etc; mount -t tmpfs none /usr/share; "
+    "exec 3</etc/ld.so.cache; mount -t tmpfs none /etc; cat <&3 >/etc/ld.so.cache; "
+    "mount -t tmpfs none /var/lib; mount -t tmpfs none /usr/share; "
     'mkdir -p /var/lib/keyway/storage; exec "$0"'
 )
 

@@ -93,12 +93,12 @@ def test_a_plugin_that_cannot_be_copied_loads_from_its_file(
 def test_a_library_that_was_not_copied_is_named(
     make_cluster: Any, tmp_path: pathlib.Path, folder: str
 ) -> None:
-    library, helper, inner = build_with_helper(tmp_path, f"{tmp_path}/lib")
+    library, helper, _ = build_with_helper(tmp_path, f"{tmp_path}/lib")
     library = library.rename(tmp_path / folder / library.name)
 
     warnings = re.findall(r"plugin_file_in_use file=(\S+)", check_config(make_cluster, library))
 
-    assert warnings == [str(helper), str(inner)]
+    assert warnings == [str(helper)], "only the helper has no soname"
 
 
 @pytest.mark.parametrize("found_by", ["absolute-run-path", "variable"])
