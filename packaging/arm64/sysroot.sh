@@ -6,7 +6,7 @@
 set -euo pipefail
 root=$(realpath --canonicalize-missing "$1")
 shift
-packages="$* libc6-dev libstdc++6 python3 binutils bash dash coreutils libc-bin dpkg base-files ca-certificates"
+packages="$* libc6-dev libatomic1 libstdc++6 python3 binutils bash dash coreutils libc-bin dpkg base-files ca-certificates"
 runtime=(libstdcxx-devel_linux-aarch64=16 libgcc-devel_linux-aarch64=16)
 contents="$packages ${runtime[*]}"
 if [ "$(cat "$root/.packages" 2>/dev/null)" = "$contents" ]; then exit 0; fi
@@ -49,6 +49,8 @@ done
 micromamba create --yes --quiet --no-deps --always-copy --override-channels --channel conda-forge --prefix "$root/opt/gcc" \
   "${runtime[@]}"
 ln --symbolic --relative "$root"/opt/gcc/lib/gcc/aarch64-conda-linux-gnu/16.* "$root/opt/gcc/runtime"
+# Debian's Abseil links with -latomic.
+ln --symbolic --relative "$root/usr/lib/aarch64-linux-gnu/libatomic.so.1" "$root/opt/gcc/runtime/libatomic.so"
 # Clang replaces <CFGDIR> with the directory of the file.
 printf '%s\n' '--sysroot=<CFGDIR>/../..' '--gcc-toolchain=<CFGDIR>' '--gcc-triple=aarch64-conda-linux-gnu' \
   >"$root/opt/gcc/clang.cfg"
