@@ -4,6 +4,7 @@
 import os
 import pathlib
 import platform
+import subprocess
 import sys
 
 import pytest
@@ -67,6 +68,12 @@ def hide_directory(path: str) -> list[str]:
     """The command sees an empty, read-only directory at `path`."""
     require_root()
     return ["unshare", "--mount", *run_after(f"mount -t tmpfs -o ro none {path}")]
+
+
+def hide_etc() -> list[str]:
+    """Hides /etc, but keeps the compiler's libraries reachable, which the dynamic linker finds through its cache there."""
+    runtime = subprocess.check_output(["c++", "-print-file-name=libgcc_s.so.1"], text=True).strip()
+    return [*hide_directory("/etc"), "env", f"LD_LIBRARY_PATH={pathlib.Path(runtime).parent}"]
 
 
 def make_process_one() -> list[str]:

@@ -7,12 +7,11 @@ import subprocess
 
 import pytest
 
-from harness import paths
+from harness import paths, sandbox
 
 # In a mount namespace of its own, this makes the image's data directory hold a node of keywayd. The configuration and its
-# shipped copy are both missing, so they are equal. The dynamic linker keeps its cache, which finds the compiler's libraries.
+# shipped copy are both missing, so they are equal.
 IN_CONTAINER = (
-    "exec 3</etc/ld.so.cache; mount -t tmpfs none /etc; cat <&3 >/etc/ld.so.cache; "
     "mount -t tmpfs none /var/lib; mount -t tmpfs none /usr/share; "
     'mkdir -p /var/lib/keyway/storage; exec "$0"'
 )
@@ -34,7 +33,7 @@ def test_ignored_tls_variables_stop_the_start(
 ) -> None:
     entry_point = tmp_path / "keyway-entrypoint"
     entry_point.symlink_to(paths.BUILD / "bin" / "keyway-etcd")
-    command = ["unshare", "--mount", "sh", "-ec", IN_CONTAINER, str(entry_point)]
+    command = [*sandbox.hide_etc(), "sh", "-ec", IN_CONTAINER, str(entry_point)]
 
     done = subprocess.run(
         command, env=os.environ | {variable: "true"}, capture_output=True, text=True, timeout=60, check=False

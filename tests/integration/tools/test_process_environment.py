@@ -40,7 +40,7 @@ ENVIRONMENTS = {
     "bad-variables": lambda: ["env", "-i", "LC_ALL=xx_XX.bad", "TZ=:/no/zone", "TMPDIR=/no/directory"],
     "no-proc": lambda: sandbox.hide_directory("/proc"),
     "no-sys": lambda: sandbox.hide_directory("/sys"),
-    "no-etc": lambda: sandbox.hide_directory("/etc"),
+    "no-etc": sandbox.hide_etc,
     "old-kernel": lambda: sandbox.refuse_calls(errno.ENOSYS, *NEWER_CALLS, "getrandom", all_recent=True),
     "old-seccomp-profile": lambda: sandbox.refuse_calls(errno.EPERM, *NEWER_CALLS, all_recent=True),
     "plain-file-system": lambda: sandbox.refuse_calls(
