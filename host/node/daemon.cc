@@ -273,11 +273,6 @@ class Daemon {
     if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) == 0)
       ReportVolatileDisks(config_, plugins->PluginOptions(), &logger_, &metrics_);
     core::CoreConfig core = CoreConfigOf(config_, etcd_urls);
-    if (IsVariableTrue(kLauncherAdoptsVariable) && config_.members.size() == 1 && unused_->was_empty()) {
-      Log(&logger_, KW_LOG_WARN, "adoption_without_data",
-          {{"reason", "--adopt-etcd-data is set, but " + config_.data_dir + " holds no data, so this member starts empty"},
-           {"hint", "unless this is a new installation, stop the member, and check --data-dir and its disk"}});
-    }
     core.policy.start.was_removed = swap.HasRemovedData();
     core.policy.start.misses_store = unused_->HasStoreElsewhere() && times::HasRecordedWrite(config_.data_dir);
     AddPeerAliases(CoreDepsOf(*plugins, services_), &core);

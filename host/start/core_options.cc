@@ -70,8 +70,7 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.policy.learners_max = config.policy.learners_max;
   core.policy.is_read_replica = config.policy.is_read_replica;
   core.policy.start.joins_only = start.joins_only;
-  // A sole member starts empty as in etcd, with a warning. The flag may stay set for new installations.
-  core.policy.start.adopts_etcd_data = IsVariableTrue(kLauncherAdoptsVariable) && config.members.size() > 1;
+  core.policy.start.adopts_etcd_data = IsVariableTrue(kLauncherAdoptsVariable);
   for (const Config::KernelSection& section : config.kernel_sections) {
     if (section.label == "cluster")
       core.policy.start.standby_peer_urls = section.options.Strings("standby_peer_urls");

@@ -214,8 +214,8 @@ constexpr Flag kFlags[] = {
      "it."},
     {"adopt-etcd-data", kBool, "false", kRule,
      "Takes over etcd's data in --data-dir once every voter runs Keyway. With this flag, a member without "
-     "data may join a cluster, but bootstraps only a cluster of one, with a warning. It also works with "
-     "--config-file. etcd lacks it."},
+     "data may join a cluster, but never bootstraps one. It also works with --config-file. "
+     "etcd lacks it."},
     {"version", kBool, "false", kRule, "Prints the version and exits."},
     // Of older versions, beside those --experimental-X that --X has replaced.
     {"experimental-initial-corrupt-check", kBool, "false", kAnyway, kDigests},

@@ -150,24 +150,9 @@ def test_the_writes_and_users_that_are_only_in_the_wal_are_applied(make_etcd, tm
     assert list(tmp_path.glob("wal/removed-0/*.wal"))
 
 
-def test_a_sole_member_with_a_wrong_data_directory_starts_as_in_etcd_and_warns(make_etcd):
-    cluster = make_etcd(1)
-    revision = put_key(cluster.one, b"key")
-    stop_together(cluster)
-    cluster.options["etcd_flags"].append("--data-dir=wrong")
-
-    start_keyway(cluster.one)
-    wait_until("the warning", lambda: "adoption_without_data" in read_current_log(cluster.one))
-
-    stop_together(cluster)
-    cluster.options["etcd_flags"].pop()
-    start_keyway(cluster.one)
-    assert read_revision(cluster.one, b"key") == revision
-    assert "adoption_without_data" not in read_current_log(cluster.one)
-
-
-def test_a_wrong_data_directory_does_not_become_an_empty_cluster(make_etcd):
-    cluster = make_etcd(3)
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_wrong_data_directory_does_not_become_an_empty_cluster(make_etcd, size):
+    cluster = make_etcd(size)
     revision = put_key(cluster.one, b"key")
     stop_together(cluster)
     cluster.options["etcd_flags"].append("--data-dir=wrong")
