@@ -150,6 +150,25 @@ def test_the_writes_and_users_that_are_only_in_the_wal_are_applied(make_etcd, tm
     assert list(tmp_path.glob("wal/removed-0/*.wal"))
 
 
+def test_a_move_that_a_power_loss_left_with_both_names_is_finished(make_etcd):
+    cluster = make_etcd(1)
+    node = cluster.one
+    revision = put_key(node, b"key")
+    stop_together(cluster)
+    kept = node.data_dir / "member/wal/removed-0"
+    kept.touch()  # This stops the adoption after its commit.
+    check_refusal(start_keyway(node), "cannot move etcd's files")
+    kept.unlink()
+    kept.mkdir(0o700)
+    (wal,) = kept.parent.glob("*.wal")
+    (kept / wal.name).hardlink_to(wal)
+
+    start_keyway(node)
+
+    assert read_revision(node, b"key") == revision
+    assert not wal.exists() and (kept / wal.name).exists()
+
+
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_wrong_data_directory_does_not_become_an_empty_cluster(make_etcd, size):
     cluster = make_etcd(size)

@@ -90,6 +90,8 @@ absl::Status MoveEtcdFilesAside(const std::string& directory) {
   }
   for (const fs::path& file : files) {
     if (!code) fs::rename(file, kept / file.filename(), code);
+    // After a power loss, the file can have both names. rename() then succeeds, and removes neither.
+    if (!code) fs::remove(file, code);
   }
   absl::Status status = absl::ErrnoToStatus(code.value(), "cannot move etcd's files to " + kept.string());
   status.Update(SyncDirectory(kept));
