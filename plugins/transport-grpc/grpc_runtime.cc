@@ -113,7 +113,6 @@ void GrpcRuntime::Start(const Logger& log) {
 void GrpcRuntime::Stop() {
   if (!is_started_) return;
   is_started_ = false;
-  grpc_shutdown();
   ReleaseGrpcLog();
   std::lock_guard lock(log_mutex);
   if (log_owner == this) maybe_log = nullptr;

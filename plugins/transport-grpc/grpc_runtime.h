@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// gRPC as a library of the process: set up while an instance runs, with its messages in our log.
+// gRPC as a library of the process: while an instance runs, its messages go to our log.
 #pragma once
 
 #include "keyway/log.hpp"
@@ -10,7 +10,8 @@ namespace keyway::transport_grpc {
 // [control] Before anything else of gRPC in the process: the settings that it reads once.
 void PrepareGrpc();
 
-// Owned by a started instance. The last one in the process ends gRPC's own threads.
+// Owned by a started instance. gRPC's own threads last as long as the process: gRPC counts a timer thread that it has
+// failed to start, and grpc_shutdown() would wait for it forever.
 class GrpcRuntime {
  public:
   ~GrpcRuntime() { Stop(); }
