@@ -367,6 +367,7 @@ void CheckProgress(const Survey& survey, const MemberView& member, Diagnosis* di
         "copy, `keywayctl site catch-up SITE` lets it discard that");
   }
   if (member.IsImpaired("starting") && FindReadError(member) == "" &&
+      member.HasMetric("keyway_cluster_version") &&
       member.Count("keyway_cluster_version") < kClusterVersionFloor) {
     return lags("serves no clients until the cluster has finalized the previous upgrade",
                 "Start or remove the members that are down, or upgrade all voters");
