@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from harness import paths, peers, pki
-from harness.cluster import wait_until
+from harness.cluster import WAIT_S, wait_until
 from harness.ctl import run_keywayctl
 from harness.handmade import configure, issue
 
@@ -25,7 +25,7 @@ def ca(tmp_path_factory):
 def serve(make_cluster, ca, monkeypatch, tmp_path):
     """Starts a node with TLS on both ports. `policy` holds the lines of the system's OpenSSL configuration."""
 
-    def start(policy="", variables=None, is_rsa=False, **options):
+    def start(policy="", variables=None, is_rsa=False, timeout=WAIT_S, **options):
         own = issue(ca, "/CN=server", "subjectAltName=IP:127.0.0.1", is_rsa=is_rsa)
         auth = {"cert_file": own.cert, "key_file": own.key, "client_certificate": "optional"}
         auth |= {"peer_cert_file": own.cert, "peer_key_file": own.key, "peer_ca_file": ca.cert, **options}
@@ -35,7 +35,7 @@ def serve(make_cluster, ca, monkeypatch, tmp_path):
             for name, value in {"OPENSSL_CONF": write_policy(tmp_path, policy), **(variables or {})}.items():
                 patch.setenv(name, str(value))
             node.launch()
-        wait_until("the node is ready", lambda: "ready to serve client requests" in node.log())
+        wait_until("the node is ready", lambda: "ready to serve client requests" in node.log(), timeout)
         return node
 
     return start
@@ -79,7 +79,9 @@ def test_the_matrix_of_chains_has_the_results_of_go(serve, need, tmp_path, opens
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment) as matrix:
         count = int(matrix.stdout.readline())
-        node = serve(policy, variables, ca_file=tmp_path / "anchors.pem", client_certificate="required")
+        # OpenSSL 3.0 needs several seconds of CPU time to load the 3,000 CAs, and the node shares its core with other tests.
+        anchors = tmp_path / "anchors.pem"
+        node = serve(policy, variables, timeout=5 * WAIT_S, ca_file=anchors, client_certificate="required")
         report = json.loads(matrix.communicate(node.endpoint + "\n")[0])
 
     print(count, "chains:", {role: (tally["Accepted"], tally["Refused"]) for role, tally in report.items()})
