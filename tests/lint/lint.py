@@ -20,6 +20,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests"))
 
+from tidy_cache import TidyCache  # noqa: E402
+
 from harness import paths, peers  # noqa: E402
 
 WORK = ROOT / "build" / "lint"
@@ -139,17 +141,32 @@ def run_clang_tidy(files: list[Path]) -> str:
     # A header has no compile command, and may borrow one from a target with other include directories.
     command += [f"--extra-arg=-I{folder}" for folder in INCLUDE_FOLDERS]
 
-    def check_batch(batch: list[Path]) -> str:
+    def check_batch(batch: list[Path], folder: Path) -> str:
         others = [f"--extra-arg=-include{file}" for file in batch[1:]]
         # A C file that is in no target would borrow a C++ command.
         own_flags = ["--", "-std=gnu11"] if batch[0].suffix == ".c" else []
-        findings = collect_findings([*command, *others, batch[0], *own_flags])
+        list_inputs = f"--extra-arg=-Wp,-MD,{folder}/{len(list(folder.iterdir()))}.d"
+        findings = collect_findings([*command, list_inputs, *others, batch[0], *own_flags])
         if others and "[clang-diagnostic-error]" in findings:  # The files may define the same names.
-            return check_batch(batch[::2]) + check_batch(batch[1::2])
+            return check_batch(batch[::2], folder) + check_batch(batch[1::2], folder)
         return findings
 
+    cache = TidyCache(ROOT, files)
+    database = json.loads((WORK / "compile_commands.json").read_text())
+    tool = [
+        run([CLANG_TIDY, "--version"]).stdout,
+        (ROOT / ".clang-tidy").read_text(),
+        Path(__file__).read_text(),
+    ]
+
+    def check_unless_cached(batch: list[Path]) -> str:
+        # A file without a compile command borrows any other.
+        entries = [entry for entry in database if entry["file"] in map(str, batch)] or database
+        settings = [*tool, *map(str, batch), *(entry["command"] for entry in entries)]
+        return cache.check("\n".join(settings), lambda folder: check_batch(batch, folder))
+
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        return "".join(pool.map(check_batch, batch_by_target(units)))
+        return "".join(pool.map(check_unless_cached, batch_by_target(units)))
 
 
 def batch_by_target(units: list[Path]) -> list[list[Path]]:
