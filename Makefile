@@ -121,8 +121,9 @@ $(VENV)/.ready-browser: tests/harness/requirements-browser.txt $(VENV)/.ready
 	@$(VENV)/bin/pip install --quiet --disable-pip-version-check --requirement $<
 	@touch $@
 
+# The fuzzers' runtime can upgrade the C library. That must not happen during the build, whose cached objects it outdates.
 test-tools: packages $(VENV)/.ready $(VENV)/.ready-browser
-	$(call install,$(PACKAGES_TEST_SLOW) $(PACKAGES_LINT))
+	$(call install,$(PACKAGES_TEST_SLOW) $(PACKAGES_LINT) libclang-rt-22-dev)
 	@$(MAKE) --no-print-directory $(VENV)/.ready-lint
 
 ##@ Run a tier of tests
