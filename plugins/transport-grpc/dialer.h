@@ -90,6 +90,8 @@ class Dialer : public Stream::Owner {  // [io]
   uint64_t deadline_ns_ = kNever;  // Of the state: the next round, a timeout, the next ping.
   uint64_t backoff_ns_ = 0;
   std::mt19937_64 random_;
+  uint64_t connect_timeout_ns_;  // It grows after slow failures.
+  uint64_t opened_ns_ = 0;       // When the last channel was opened.
 
   struct Round {
     size_t url_index = 0;            // The next one.

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Members whose peer URLs are Unix sockets, with and without TLS."""
 
+import contextlib
 import pathlib
 import tempfile
 
@@ -9,6 +10,7 @@ import pytest
 from harness.client import rpc
 from harness.cluster import KeywayNode, add_member, free_port, wait_until
 from harness.launcher import Launched
+from harness.relay import Relay
 from harness.versions import run_ctl
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -55,6 +57,22 @@ def test_a_certificate_must_fit_the_name_of_the_socket(make_cluster, monkeypatch
         lambda: any("peer_unreachable" in line and "mismatch" in line for line in a.log().splitlines()),
     )
     assert "peer_connected" not in a.log() + b.log()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("transport", ["tcp", "grpc"])
+def test_a_handshake_may_take_longer_than_connect_timeout(make_cluster, monkeypatch, sockets, transport):
+    use_sockets(monkeypatch, lambda node: f"unixs://{node.peer_host}:{node.peer_port}")
+    a, b = make_cluster(2, start=False, transport=transport, tls="1")
+    for node in (a, b):
+        (sockets / node.name).mkdir()
+        node.wrapper = ["env", f"--chdir={sockets / node.name}"]
+    with contextlib.closing(Relay(round_trip_s=1.1)) as relay:
+        name = b.peer_url.removeprefix("unixs://")
+        relay.add_route(sockets / a.name / name, sockets / b.name / name)
+        b.launch()
+        a.launch()
+        wait_until("the connection", lambda: "peer_connected" in a.log())
 
 
 def test_etcds_flags_generate_certificates_for_sockets(sockets):
