@@ -32,7 +32,7 @@ Dialer::Dialer(Io* io, std::shared_ptr<Peer> peer)
       peer_(std::move(peer)),
       id_text_(Hex(peer_->id)),
       random_(std::random_device{}()),
-      connect_timeout_ns_(io->options().connect_timeout_ns),
+      round_{.connect_timeout_ns = io->options().connect_timeout_ns},
       errors_(io->host(), peer_->id) {}
 
 Dialer::~Dialer() { CloseChannel(); }
@@ -158,15 +158,15 @@ bool Dialer::OpenControl() {
   state_ = State::kOpening;
   StartStream(KW_LANE_CONTROL);
   // gRPC limits the connection and its TLS handshake by itself. The rest is for the peer's response.
-  SetDeadline(connect_timeout_ns_ + kResponseTimeoutNs);
+  SetDeadline(round_.connect_timeout_ns + kResponseTimeoutNs);
   return true;
 }
 
 // Each lane has a connection of its own: on a slow link what is bulk fills the buffers of one, and heartbeats must not wait
 // for that.
 bool Dialer::OpenChannel(uint32_t lane) {
-  const int connect_ms = static_cast<int>(connect_timeout_ns_ / 1'000'000);
-  opened_ns_ = io_->now_ns();
+  const int connect_ms = static_cast<int>(round_.connect_timeout_ns / 1'000'000);
+  round_.opened_ns = io_->now_ns();
   std::vector<grpc_arg> args = io_->CommonArguments();
   args.push_back(Number(GRPC_ARG_ENABLE_HTTP_PROXY, 0));
   args.push_back(Number(GRPC_ARG_ENABLE_RETRIES, 0));
@@ -246,7 +246,7 @@ void Dialer::Authenticate() {
         if (number != nullptr) ParseHex(*number, &number_);
         if (!OpenChannel(KW_LANE_BULK)) return TryNextAddress();
         StartStream(KW_LANE_BULK);
-        SetDeadline(connect_timeout_ns_ + kGreetingTimeoutNs);
+        SetDeadline(round_.connect_timeout_ns + kGreetingTimeoutNs);
       });
   // After an answer at once the ticket is 0; a later connection may already have one of its own.
   if (ticket != 0) auth_ticket_ = ticket;
@@ -262,7 +262,7 @@ void Dialer::CheckAgain() {
 
 void Dialer::GoUp() {
   state_ = State::kUp;
-  connect_timeout_ns_ = io_->options().connect_timeout_ns;
+  round_.connect_timeout_ns = io_->options().connect_timeout_ns;
   // First: if it comes before the end of an older session, the peer does not take that for a sign.
   if (number_ != 0) io_->TellMine(peer_->id, number_);
   io_->TakeOver(this);
@@ -371,8 +371,9 @@ void Dialer::OnClosed(Stream*, grpc_status_code code, const std::string& text) {
 void Dialer::Fail(const std::string& reason) {
   // gRPC's limit includes the TLS handshake. Busy members would give up on each other's handshakes, and start new ones,
   // without an end. The limit stays short at first, so that a peer that returns is found quickly.
-  if (url_.is_tls && io_->now_ns() - opened_ns_ >= connect_timeout_ns_ / 2) {
-    connect_timeout_ns_ = std::max(connect_timeout_ns_, std::min(2 * connect_timeout_ns_, kGreetingTimeoutNs));
+  if (url_.is_tls && io_->now_ns() - round_.opened_ns >= round_.connect_timeout_ns / 2) {
+    round_.connect_timeout_ns =
+        std::max(round_.connect_timeout_ns, std::min(2 * round_.connect_timeout_ns, kGreetingTimeoutNs));
   }
   errors_.Add(reason);
   TryNextAddress();

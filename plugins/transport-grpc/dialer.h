@@ -90,14 +90,14 @@ class Dialer : public Stream::Owner {  // [io]
   uint64_t deadline_ns_ = kNever;  // Of the state: the next round, a timeout, the next ping.
   uint64_t backoff_ns_ = 0;
   std::mt19937_64 random_;
-  uint64_t connect_timeout_ns_;  // It grows after slow failures.
-  uint64_t opened_ns_ = 0;       // When the last channel was opened.
 
   struct Round {
     size_t url_index = 0;            // The next one.
     std::vector<Address> addresses;  // Not yet tried, last first.
     std::string target;              // The current address.
     peer_transport::NameLookups lookups;
+    uint64_t connect_timeout_ns = 0;  // It grows after slow failures, until a connection is up.
+    uint64_t opened_ns = 0;           // When the last channel was opened.
   };
   Round round_;
   Url url_;
