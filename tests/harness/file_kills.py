@@ -5,11 +5,13 @@ import enum
 import fcntl
 import os
 import pathlib
+import struct
 
 from harness import paths
 from harness.cluster import wait_until
 
 NEVER = 10**9
+FILE_LOCK = struct.Struct("hhqqi4x")  # struct flock
 
 
 class Victim(enum.Enum):
@@ -56,6 +58,9 @@ class FileKiller:
                 file = os.open(path, os.O_RDONLY)
                 try:
                     fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    held = fcntl.fcntl(file, fcntl.F_OFD_GETLK, FILE_LOCK.pack(fcntl.F_WRLCK, 0, 0, 0, 0))
+                    if FILE_LOCK.unpack(held)[0] != fcntl.F_UNLCK:
+                        return False
                 finally:
                     os.close(file)
             return True

@@ -7,7 +7,7 @@ import pathlib
 import shutil
 import socket
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import pytest
@@ -25,7 +25,7 @@ from harness.store_damage import NEEDLE, flip
 SERVICE_USER = 65534
 SAVED = {b"key/%d" % number: b"value" for number in range(3)}
 LATEST = SAVED | {b"key/late": NEEDLE}
-DAMAGED, REFUSED = "a damaged store", "a refusal to start"
+DAMAGED, REFUSED, BLOCKED = "a damaged store", "a refusal to start", "a wait for a lock"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -63,12 +63,14 @@ def put_keys(node: Any, pairs: dict[bytes, bytes]) -> None:
         node.client.put(key, value)
 
 
-def read_served(node: Any) -> Any:
-    """Returns the keys that a launched member serves, DAMAGED or REFUSED, and kills the member."""
+def wait_for_service(node: Any, is_blocked: Callable[[], bool] = lambda: False) -> Any:
+    """Returns the keys that a launched member serves, DAMAGED, REFUSED or BLOCKED."""
 
     def read() -> list[Any]:
         if not node.alive():
             return [REFUSED]
+        if is_blocked():
+            return [BLOCKED]
         socket.create_connection(("127.0.0.1", node.client_port)).close()  # This avoids gRPC's back-off.
         try:
             return [{pair.key: pair.value for pair in node.client.prefix(b"key/")}]
@@ -77,11 +79,20 @@ def read_served(node: Any) -> Any:
                 raise
             return [DAMAGED]
 
+    return wait_until("the member serves or exits", read)[0]
+
+
+def kill_member(node: Any) -> None:
+    node.kill()
+    node.close_client()
+
+
+def read_served(node: Any) -> Any:
+    """Returns the keys that a launched member serves, DAMAGED or REFUSED, and kills the member."""
     try:
-        return wait_until("the member serves or exits", read)[0]
+        return wait_for_service(node)
     finally:
-        node.kill()
-        node.close_client()
+        kill_member(node)
 
 
 class Scene:
@@ -96,6 +107,8 @@ class Scene:
         self.killer = FileKiller(self.root, folder / "operations")
         self.node: Any = None
         self.words: list[object] = []
+        self.operations: list[str] = []  # Those that the interrupted command has reached.
+        self.output = ""  # The command's error output.
         self.old: Any = LATEST
         self.new: Any = LATEST
         self.prepare()
@@ -169,12 +182,34 @@ class Scene:
     def run(self, number: int = NEVER, victim: Victim = Victim.ALL) -> list[str]:
         """Runs the command on the original files, kills it at that operation, and returns its operations."""
         self.reset()
-        program, *wrapper = self.killer.make_wrapper(number, victim)
-        done = run_keywayctl(*wrapper, paths.KEYWAYCTL, *self.words, program=program, code=None)
+        has_succeeded = self.run_command(self.killer.make_wrapper(number, victim))
         self.killer.wait_for_helpers()
-        operations = self.killer.list_operations()
-        assert done.returncode == 0 or number <= len(operations), done.stderr
-        return operations
+        self.operations = self.killer.list_operations()
+        assert has_succeeded or number <= len(self.operations), self.output
+        return self.operations
+
+    def run_command(self, wrapper: Sequence[str]) -> bool:
+        """Returns whether the command has reported success."""
+        done = run_keywayctl(*self.words, wrapper=wrapper, code=None)
+        self.output = done.stderr
+        return done.returncode == 0
+
+    def launch_on_new_data(self, wrapper: Sequence[str] = ()) -> Any:
+        """Launches the member with the configuration that follows a successful command."""
+        node, usual_wrapper = self.node, self.node.wrapper
+        if self.row.command == "rewrite":
+            node.storage, node.storage_options = "rocksdb", [f'dir = "{self.root}/data/copy"']
+            assert (self.root / "data/copy/db/CURRENT").exists()
+        node.wrapper = [*wrapper, *usual_wrapper]
+        node.launch()
+        node.storage, node.storage_options, node.wrapper = self.row.storage, [], usual_wrapper
+        return node
+
+    def check_success(self, written: dict[bytes, bytes]) -> None:
+        """After a reported success, the member serves the new data and the keys that were written since."""
+        if self.row.command == "replace":
+            self.check_old_files_are_kept(self.output)
+        assert read_served(self.launch_on_new_data()) == self.new | written
 
     def check_start(self) -> None:
         """The member serves the old or the new data, or refuses and names the command."""
@@ -187,7 +222,7 @@ class Scene:
             )
             self.check_repeat()
         elif self.old is None and served == {}:
-            touched = [line for line in self.killer.list_operations() if "storage" in line]
+            touched = [line for line in self.operations if "storage" in line]
             assert not touched, "the member is empty although the restore had begun"
         else:
             assert served in (self.old, self.new)
@@ -201,11 +236,7 @@ class Scene:
         assert done.returncode != 0 or not list(self.root.rglob("removed-00"))
         if self.row.command == "replace":
             self.check_old_files_are_kept(done.stderr)
-        if self.row.command == "rewrite":
-            self.node.storage, self.node.storage_options = "rocksdb", [f'dir = "{self.root}/data/copy"']
-            assert (self.root / "data/copy/db/CURRENT").exists()
-        assert read_served(self.node.launch()) == self.new
-        self.node.storage, self.node.storage_options = self.row.storage, []
+        assert read_served(self.launch_on_new_data()) == self.new
 
     def check_old_files_are_kept(self, output: str) -> None:
         def read(directory: pathlib.Path) -> dict[str, bytes]:
@@ -226,26 +257,31 @@ class AdoptionScene(Scene):
         self.node = self.make_stopped_etcd(self.root / "data")
         (self.folder / "base.toml").write_text("\n".join(["[log]", *SMALL_SEGMENTS]))
 
-    def launch_keyway(self, wrapper: list[str]) -> Any:
-        self.node.program = lambda: KEYWAY_ETCD
+    def launch_keyway(self, node: Any, wrapper: Sequence[str] = ()) -> Any:
+        node.program = lambda: KEYWAY_ETCD
         variables = ["ETCD_ADOPT_ETCD_DATA=true", f"ETCD_BASE_CONFIG={self.folder}/base.toml"]
-        self.node.wrapper = [*(wrapper or ["env"]), *variables]
-        return self.node.launch()
+        node.wrapper = [*(wrapper or ["env"]), *variables]
+        return node.launch()
 
-    def run(self, number: int = NEVER, victim: Victim = Victim.ALL) -> list[str]:
-        self.reset()
-        served = read_served(self.launch_keyway(self.killer.make_wrapper(number, victim)))
-        self.killer.wait_for_helpers()
-        operations = self.killer.list_operations()
-        assert served == self.new or (served == REFUSED and number <= len(operations))
-        return operations
+    def launch_on_new_data(self, wrapper: Sequence[str] = ()) -> Any:
+        return self.launch_keyway(self.node, wrapper)
+
+    def run_command(self, wrapper: Sequence[str]) -> bool:
+        served = read_served(self.launch_keyway(self.node, wrapper))
+        self.output = self.node.log()[-1000:]
+        assert served in (self.new, REFUSED)
+        return bool(served == self.new)
+
+    def check_success(self, written: dict[bytes, bytes]) -> None:
+        assert read_served(start_program(self.node, peers.etcd())) == REFUSED, "etcd serves outdated data"
+        super().check_success(written)
 
     def check_start(self) -> None:
         served = read_served(start_program(self.node, peers.etcd()))
         assert served == self.old or (served == REFUSED and (self.root / "data/proxy").exists())
 
     def check_repeat(self) -> None:
-        assert read_served(self.launch_keyway([])) == self.new
+        assert read_served(self.launch_on_new_data()) == self.new
 
 
 def make_scene(row: Row, make_cluster: Callable[..., Any], label: str) -> Scene:

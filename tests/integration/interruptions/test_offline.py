@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Kills each offline command at its file operations. tests/harness/offline_commands.py has the table and the rules."""
 
+import contextlib
 import itertools
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -9,6 +11,8 @@ import pytest
 from harness import peers
 from harness.file_kills import Victim
 from harness.offline_commands import TABLE, Scene, make_scene
+from harness.offline_interruptions import PowerCuts, check_start_during_command
+from harness.power_cuts import DiskModel, Loss
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -64,3 +68,35 @@ def test_a_kill_at_each_operation(scene: Scene, victim: Victim) -> None:
     assert count > 5, "the library has not seen the operations"
     for number in range(1, count + 1):
         check_kill(scene, number, victim)
+
+
+@pytest.fixture
+def power_cuts(scene: Scene) -> Iterator[PowerCuts]:
+    scene.reset()
+    with contextlib.closing(DiskModel(scene.root)) as disk:
+        yield PowerCuts(scene, disk)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("name", TABLE)
+def test_a_power_cut_at_each_operation(power_cuts: PowerCuts, subtests: pytest.Subtests) -> None:
+    assert len(power_cuts.during_command) > 2, "the library has not seen the syncs"
+    for cut in power_cuts.during_command:
+        with subtests.test(str(cut)):
+            power_cuts.check_during_command(cut)
+    for loss in Loss:
+        with subtests.test(f"a loss of {loss.value} after the success"):
+            power_cuts.check_after_success(loss)
+
+
+RIVALS = [pytest.param(name, False, id=name) for name in TABLE] + [pytest.param("adopt", True, id="adopt-etcd")]
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(("name", "is_etcd"), RIVALS)
+def test_a_start_at_each_operation(scene: Scene, is_etcd: bool, subtests: pytest.Subtests) -> None:
+    operations = scene.run()
+    assert len(operations) > 5, "the library has not seen the operations"
+    for number, operation in enumerate(operations, 1):
+        with subtests.test(f"a start at {number}: {operation}"):
+            check_start_during_command(scene, number, is_etcd)

@@ -4,7 +4,10 @@
  * fail with EIO. All processes append their calls to the file KEYWAY_IO_LOG, in lines of one length, so its size is the counter.
  *
  * With KEYWAY_IO_KILL, only the calls that change or sync a file count, and a signal takes the place of the failure. The command
- * must lead its own session. tests/harness/file_kills.py has the values. */
+ * must lead its own session. tests/harness/file_kills.py has the values.
+ *
+ * With KEYWAY_IO_OBSERVER, each counted call first waits for the test that listens at this abstract socket. The test also learns of
+ * each sync. tests/harness/file_observer.py has the protocol. */
 #undef _FORTIFY_SOURCE
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -14,12 +17,16 @@
 #include <limits.h>
 #include <signal.h>
 #include <stdarg.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 enum { kLineBytes = 64 };
@@ -43,6 +50,41 @@ static void SendSignal(const char* victim) {
   if (strcmp(victim, "all") == 0 || strcmp(victim, "caller") == 0) kill(getpid(), SIGKILL);
 }
 
+/* Sends `text`, and the descriptor `file` unless it is negative. Returns when the observer has closed the connection. */
+static void WaitForObserver(const char* text, int file) {
+  const char* name = getenv("KEYWAY_IO_OBSERVER");
+  if (name == NULL) return;
+  const int saved_errno = errno;
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
+  snprintf(address.sun_path + 1, sizeof address.sun_path - 1, "%s", name);
+  const socklen_t address_bytes = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + strlen(name));
+  union {
+    struct cmsghdr header;
+    char bytes[CMSG_SPACE(sizeof file)];
+  } control = {
+      .header = {.cmsg_len = CMSG_LEN(sizeof file), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS}};
+  memcpy(CMSG_DATA(&control.header), &file, sizeof file);
+  struct iovec part = {.iov_base = (void*)text, .iov_len = strlen(text)};
+  const struct msghdr message = {
+      .msg_iov = &part, .msg_iovlen = 1, .msg_control = &control, .msg_controllen = file < 0 ? 0 : sizeof control};
+  const int observer = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+  char unused = 0;
+  if (TEMP_FAILURE_RETRY(connect(observer, (struct sockaddr*)&address, address_bytes)) != 0 ||
+      TEMP_FAILURE_RETRY(sendmsg(observer, &message, MSG_NOSIGNAL)) < 0 ||
+      TEMP_FAILURE_RETRY(recv(observer, &unused, 1, 0)) != 0) {
+    abort();
+  }
+  close(observer);
+  errno = saved_errno;
+}
+
+/* A write to a descriptor with O_SYNC or O_DSYNC is a sync too. Returns `result`, which is that of the write. */
+static ssize_t ReportSyncedWrite(int file, ssize_t result) {
+  if (result > 0 && getenv("KEYWAY_IO_OBSERVER") != NULL && (fcntl(file, F_GETFL) & O_DSYNC) != 0)
+    WaitForObserver("synced-write", file);
+  return result;
+}
+
 /* Opening a file for reading changes nothing, so a kill there would repeat the kill at the next change. */
 static int SkipsOpen(int is_creating) { return !is_creating && getenv("KEYWAY_IO_KILL") != NULL; }
 
@@ -62,6 +104,7 @@ static int MustFail(const char* call, int at, const char* path) {
   if (syscall(SYS_write, log, line, kLineBytes) != kLineBytes) abort();
   const long number = lseek(log, 0, SEEK_CUR) / kLineBytes;
   close(log);
+  WaitForObserver(line, IsListed(call, " fsync fdatasync ") ? at : -1);
   if (number < atol(getenv("KEYWAY_IO_FIRST")) || number > atol(getenv("KEYWAY_IO_LAST"))) return 0;
   const char* victim = getenv("KEYWAY_IO_KILL");
   if (victim != NULL) {
@@ -129,6 +172,10 @@ int symlink(const char* target, const char* path) { return CALL(symlink, -1, pat
 int remove(const char* path) { return CALL(remove, -1, path, -1, path); }
 int fsync(int file) { return CALL(fsync, file, "", -1, file); }
 int fdatasync(int file) { return CALL(fdatasync, file, "", -1, file); }
+int msync(void* address, size_t size, int flags) {
+  if ((flags & MS_SYNC) != 0) WaitForObserver("synced-mapping", -1);
+  return NEXT(msync, address, size, flags);
+}
 int ftruncate(int file, off_t size) { return CALL(ftruncate, file, "", -1, file, size); }
 int fallocate(int file, int mode, off_t at, off_t size) {
   return CALL(fallocate, file, "", -1, file, mode, at, size);
@@ -140,13 +187,13 @@ ssize_t read(int file, void* out, size_t size) { return CALL(read, file, "", -1,
 ssize_t pread(int file, void* out, size_t size, off_t at) {
   return CALL(pread, file, "", -1, file, out, size, at);
 }
-ssize_t write(int file, const void* data, size_t size) { return CALL(write, file, "", -1, file, data, size); }
+ssize_t write(int file, const void* data, size_t size) { return ReportSyncedWrite(file, CALL(write, file, "", -1, file, data, size)); }
 ssize_t pwrite(int file, const void* data, size_t size, off_t at) {
-  return CALL(pwrite, file, "", -1, file, data, size, at);
+  return ReportSyncedWrite(file, CALL(pwrite, file, "", -1, file, data, size, at));
 }
 ssize_t writev(int file, const struct iovec* parts, int count) {
-  return CALL(writev, file, "", -1, file, parts, count);
+  return ReportSyncedWrite(file, CALL(writev, file, "", -1, file, parts, count));
 }
 ssize_t pwritev(int file, const struct iovec* parts, int count, off_t at) {
-  return CALL(pwritev, file, "", -1, file, parts, count, at);
+  return ReportSyncedWrite(file, CALL(pwritev, file, "", -1, file, parts, count, at));
 }
