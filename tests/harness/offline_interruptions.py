@@ -119,7 +119,9 @@ class Rival:
             self._node.launch()
 
     def write_if_serving(self) -> None:
-        self.served = wait_for_service(self._node, lambda: self._is_etcd and is_waiting_for_database(self._node))
+        self.served = wait_for_service(
+            self._node, lambda: self._is_etcd and is_waiting_for_database(self._node)
+        )
         if self.has_written:
             put_keys(self._node, WRITTEN)
 
@@ -159,7 +161,9 @@ def check_start_during_command(scene: Scene, number: int, is_etcd: bool = False)
     scene.reset()
     rival = Rival(scene, is_etcd)
     has_succeeded = run_with_rival(scene, number, rival)
-    print(f"a start at {number}: {scene.operations[-1:]} gave {rival.served}. The command's success: {has_succeeded}")
+    print(
+        f"a start at {number}: {scene.operations[-1:]} gave {rival.served}. The command's success: {has_succeeded}"
+    )
     if rival.served == {}:
         assert scene.old is None and not has_begun(scene.operations), "the member served an empty store"
     else:

@@ -96,7 +96,10 @@ class DiskModel:
             for name, inode in entries.items():
                 status = os.fstat(inode.descriptor)
                 owner = status.st_uid, status.st_gid
-                yield path / name, Entry(status.st_ino, status.st_mode, owner, inode.content, inode.modified_ns)
+                yield (
+                    path / name,
+                    Entry(status.st_ino, status.st_mode, owner, inode.content, inode.modified_ns),
+                )
                 yield from walk(inode, path / name)
 
         if loss is Loss.CONTENTS:
@@ -144,7 +147,9 @@ class DiskModel:
                         scan(inode, names)
                     elif inode.has_type(stat.S_IFREG) and inode not in self._live_names:
                         with contextlib.suppress(FileExistsError):
-                            os.link(inode.path, self._pool / str(inode.path.stat().st_ino), follow_symlinks=True)
+                            os.link(
+                                inode.path, self._pool / str(inode.path.stat().st_ino), follow_symlinks=True
+                            )
                     directory.live_entries[path.name] = inode
                     names[inode] = directory, path.name
             return names

@@ -65,8 +65,10 @@ static void WaitForObserver(const char* text, int file) {
       .header = {.cmsg_len = CMSG_LEN(sizeof file), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS}};
   memcpy(CMSG_DATA(&control.header), &file, sizeof file);
   struct iovec part = {.iov_base = (void*)text, .iov_len = strlen(text)};
-  const struct msghdr message = {
-      .msg_iov = &part, .msg_iovlen = 1, .msg_control = &control, .msg_controllen = file < 0 ? 0 : sizeof control};
+  const struct msghdr message = {.msg_iov = &part,
+                                 .msg_iovlen = 1,
+                                 .msg_control = &control,
+                                 .msg_controllen = file < 0 ? 0 : sizeof control};
   const int observer = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
   char unused = 0;
   if (TEMP_FAILURE_RETRY(connect(observer, (struct sockaddr*)&address, address_bytes)) != 0 ||
@@ -187,7 +189,9 @@ ssize_t read(int file, void* out, size_t size) { return CALL(read, file, "", -1,
 ssize_t pread(int file, void* out, size_t size, off_t at) {
   return CALL(pread, file, "", -1, file, out, size, at);
 }
-ssize_t write(int file, const void* data, size_t size) { return ReportSyncedWrite(file, CALL(write, file, "", -1, file, data, size)); }
+ssize_t write(int file, const void* data, size_t size) {
+  return ReportSyncedWrite(file, CALL(write, file, "", -1, file, data, size));
+}
 ssize_t pwrite(int file, const void* data, size_t size, off_t at) {
   return ReportSyncedWrite(file, CALL(pwrite, file, "", -1, file, data, size, at));
 }
