@@ -34,16 +34,19 @@ keyway_host_library(keyway_system LIGHT FOLDER system
   LIBS keyway_base keyway_text absl::cord absl::status)
 # keywayctl links this library, so it must not depend on the rest of the kernel.
 keyway_host_library(keyway_common FOLDER common
-  SOURCES base_config.cc config_file.cc directory_swap.cc installation.cc machine_defaults.cc member_summary.cc
-          start_undo.cc generated_cluster.cc store_engine.cc distribution.cc
+  SOURCES base_config.cc channel.cc config_file.cc directory_lock.cc distribution.cc etcd_layout.cc file_status.cc
+          generated_cluster.cc installation.cc machine_defaults.cc member_summary.cc start_undo.cc
   LIBS keyway_layout keyway_plugin_host keyway_process keyway_resources keyway_status keyway_system)
 keyway_host_library(keyway_offline FOLDER offline
   SOURCES bulk_load.cc etcd_replay.cc imported_index.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc
   LIBS keyway_core keyway_etcd_codec keyway_etcd_file keyway_status)
+keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc
+  LIBS keyway_base keyway_layout)
 keyway_host_library(keyway_data FOLDER data
-  SOURCES auto_restore.cc data_directory.cc data_swap.cc directory_files.cc export.cc force_new_cluster.cc
-          master_keys.cc recover.cc restore.cc staged_plugins.cc unused_data.cc
-  LIBS keyway_common keyway_layout keyway_offline keyway_plugin_host keyway_system)
+  SOURCES backup_reader.cc data_owner.cc data_plugins.cc derived_config.cc directory_files.cc directory_swap.cc
+          engine_config.cc export.cc force_new_cluster.cc master_keys.cc member_directory.cc pending_moves.cc recover.cc
+          restore.cc rewrite.cc store_size.cc
+  LIBS keyway_common keyway_layout keyway_offline keyway_plugin_host keyway_system keyway_times)
 keyway_host_library(keyway_start COLD FOLDER start
   SOURCES client_urls.cc config_checks.cc core_options.cc readiness.cc silent_members.cc
           path_options.cc start_policy.cc warnings.cc
@@ -62,8 +65,6 @@ keyway_host_library(keyway_admission FOLDER admission
   LIBS keyway_base keyway_limits keyway_plugin_host absl::btree)
 keyway_host_library(keyway_memory LIGHT FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc
   LIBS keyway_base keyway_resources keyway_system)
-keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc
-  LIBS keyway_base keyway_layout)
 keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc
           client_tracker.cc closed_prefix_clients.cc vitals.cc directory_probe.cc
@@ -102,7 +103,7 @@ keyway_test(NAME host_test
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
           telemetry/directory_probe_test.cc restart/restart_schedule_test.cc node/wakeup_probe_test.cc
           live/edited_options_test.cc restart/start_setup_test.cc
-          ../kernel/api/kernel_test.cc policy/closed_prefixes_test.cc
+          ../kernel/api/kernel_test.cc policy/closed_prefixes_test.cc data/store_size_test.cc
   LIBS keyway_memory keyway_policy keyway_reports keyway_restart)
 # These tests use a fake member, and link none of the kernel's replicated logic.
 keyway_test(NAME gates_test

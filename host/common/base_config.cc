@@ -156,6 +156,17 @@ bool BaseConfig::HasPlugin(const std::string& id) const {
   return !distribution_plugins || distribution_plugins->contains(id);
 }
 
+std::string BaseConfig::FormatDataSection(const std::string& name, const std::string& directory) const {
+  std::string text = "[" + name + "]\n";
+  if (!directory.empty()) text += "dir = " + QuoteToml(directory) + "\n";
+  const Section* const section = Find(name);
+  if (section == nullptr) return text;
+  for (const Option& option : section->options) {
+    if (option.key != "dir" || directory.empty()) text += option.key + " = " + option.literal + "\n";
+  }
+  return text;
+}
+
 absl::Status Load(const std::string& root, const std::string& file, BaseConfig* out) {
   absl::Status status = LoadShipped(root, out);
   if (!status.ok() || file.empty()) return status;

@@ -52,6 +52,9 @@ struct BaseConfig {
 
   std::vector<Section> sections;
   std::optional<std::set<std::string>> distribution_plugins;
+  // Returns the section [storage] or [log] as TOML. A `directory` that is not empty replaces its option `dir`.
+  [[nodiscard]] std::string FormatDataSection(const std::string& name, const std::string& directory) const;
+
   std::string shipped_data_dir, shipped_store_dir;  // The sections lack them. Each may be empty.
 };
 

@@ -8,6 +8,7 @@
 #include <optional>
 #include <utility>
 
+#include "host/common/etcd_layout.h"
 #include "host/common/machine_defaults.h"
 #include "host/config/deployment.h"
 #include "keyway/text_file.hpp"
@@ -83,9 +84,15 @@ Config ReadConfigFile(const std::string& path, const std::string& data_dir, cons
     errors->push_back({{}, error});
     return {};
   }
+  if (maybe_text != nullptr) *maybe_text = text;
+  return ParseConfigText(text, path, data_dir, loader, errors);
+}
+
+Config ParseConfigText(const std::string& text, const std::string& path, const std::string& data_dir,
+                       const PluginLoader& loader, std::vector<ConfigError>* errors) {
   Config config = ParseConfig(text, path, errors, ReadEnvironmentOverrides());
-  if (maybe_text != nullptr) *maybe_text = std::move(text);
   if (!data_dir.empty()) config.data_dir = data_dir;
+  config.policy.has_etcd_layout = FindMemberDirectory(config.data_dir) != config.data_dir;
   LeaveOutAbsentPlugins(loader, &config);
   // Limits must work in an emergency without a restart, and a record must exist before anyone knows that it is needed.
   AddInstalledPlugin("rate-limit", "admission", {"admission", "api", "backup"}, loader, &config);

@@ -16,4 +16,8 @@ namespace keyway {
 Config ReadConfigFile(const std::string& path, const std::string& data_dir, const PluginLoader& loader,
                       std::vector<ConfigError>* errors, std::string* maybe_text = nullptr);
 
+// Does the same with a text. `path` only appears in messages.
+Config ParseConfigText(const std::string& text, const std::string& path, const std::string& data_dir,
+                       const PluginLoader& loader, std::vector<ConfigError>* errors);
+
 }  // namespace keyway

@@ -11,6 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "host/common/etcd_layout.h"
 #include "host/common/generated_config.h"
 #include "host/config/config.h"
 #include "keyway/files.hpp"
@@ -68,8 +69,9 @@ void CorrectGeneratedCluster(std::string_view text, Config* config, std::vector<
   if (!IsGeneratedConfig(text)) return;
   std::error_code ignored;
   // The launcher's files lie beside the configuration, unless that is a copy.
-  std::filesystem::path directory = std::filesystem::path(config->file).parent_path();
-  if (!std::filesystem::exists(directory / kLastStartFile, ignored)) directory = config->data_dir;
+  std::filesystem::path directory =
+      FindMemberDirectory(std::filesystem::absolute(config->file, ignored).parent_path());
+  if (!std::filesystem::exists(directory / kLastStartFile, ignored)) directory = config->member_dir();
   const bool may_have_aliases = config->join_existing && text.find(kNoAliasesLine) == std::string_view::npos;
   RemoveAliases(directory / kLastStartFile, may_have_aliases, config, errors);
   const std::string token_file = directory / "cluster-token";
@@ -79,11 +81,6 @@ void CorrectGeneratedCluster(std::string_view text, Config* config, std::vector<
   const std::string error = ReadNamedFile(token_file, kLauncherFileBytesMax, &config->cluster_token);
   if (!error.empty())
     errors->push_back({{}, absl::StrCat("cluster.token: cannot read ", token_file, ": ", error)});
-}
-
-bool KeepsSavedToken(const std::string& config_file) {
-  std::string text;
-  return ReadNamedFile(config_file, kLauncherFileBytesMax, &text).empty() && IsGeneratedConfig(text);
 }
 
 }  // namespace keyway

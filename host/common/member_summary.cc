@@ -6,7 +6,6 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "host/common/config_file.h"
 #include "host/common/generated_config.h"
 #include "host/common/installation.h"
@@ -23,44 +22,6 @@ std::string FindDataDirectory(const Config& config, const PluginSection& section
   const Options options =
       CheckPluginOptions(config, section, {(*plugin)->fields, (*plugin)->field_count}, errors);
   return options.Find("dir") == nullptr ? "" : options.Text("dir");
-}
-
-std::vector<std::string> ListStackOptions(const PluginSection& engine) {
-  std::vector<std::string> options;
-  std::string prefix;
-  const auto add_options = [&](const PluginSection& section) {
-    for (const RawValue& value : section.raw.values) {
-      if (value.key == "plugin" || value.key == "dir") continue;
-      for (const std::string& text :
-           value.kind == RawValue::Kind::kStrings ? value.elements : std::vector{value.text}) {
-        options.push_back(absl::StrCat(prefix, value.key, "=", text));
-      }
-    }
-  };
-  add_options(engine);
-  for (const PluginSection& wrapper : engine.wrappers) {
-    if (wrapper.is_encryption) continue;
-    prefix += "wrapper.";
-    options.push_back(absl::StrCat(prefix, "plugin=", wrapper.plugin));
-    add_options(wrapper);
-  }
-  return options;
-}
-
-std::string RemoveDirectoryOptions(const std::string& text) {
-  std::vector<ConfigError> ignored;
-  std::string result;
-  for (const RawSection& section : ParseDocument(text, &ignored).sections) {
-    const std::string name = KeyToml(section.name);
-    absl::StrAppend(&result, section.is_element ? "[[" : "[", name, section.is_element ? "]]\n" : "]\n");
-    for (const RawValue& value : section.values) {
-      // A value of another type has no literal. In the sections that open the data, it is an error already.
-      if (value.key == "dir" || value.kind == RawValue::Kind::kOther) continue;
-      const auto format_key = [](std::string* out, const std::string& key) { out->append(KeyToml(key)); };
-      absl::StrAppend(&result, absl::StrJoin(value.path, ".", format_key), " = ", value.Literal(), "\n");
-    }
-  }
-  return result;
 }
 
 }  // namespace
@@ -97,7 +58,6 @@ absl::StatusOr<MemberSummary> ReadMemberSummary(const std::string& path, const s
     if (section.kind == "storage") {
       summary.store_dir = FindDataDirectory(config, section, *loader, &errors);
       summary.store_plugin = section.plugin;
-      summary.store_options = ListStackOptions(section);
     }
     if (section.kind == "log") summary.log_dir = FindDataDirectory(config, section, *loader, &errors);
   }
@@ -115,7 +75,6 @@ absl::StatusOr<MemberSummary> ReadMemberSummary(const std::string& path, const s
     summary.key_command = config.encryption->key_command;
     summary.key_command_timeout_ms = config.encryption->key_command_timeout_ms;
   }
-  summary.relocatable_text = RemoveDirectoryOptions(text);
   return summary;
 }
 

@@ -18,9 +18,7 @@ namespace keyway {
 struct MemberSummary {
   std::string data_dir;
   std::string store_dir, log_dir;  // Each is empty if its plugin has no option `dir`.
-  // [storage] with its wrappers, as StoreEngine::Load() takes it. The option `dir` is left out.
   std::string store_plugin;
-  std::vector<std::string> store_options;
   size_t member_count = 0;
   std::vector<std::string> peers;                        // NAME=URL for each URL in [cluster.members].
   bool is_state_new = false;                             // [cluster] state is "new".
@@ -35,8 +33,6 @@ struct MemberSummary {
   uint64_t key_command_timeout_ms = 0;
   // The key file and the plugins outside the installation that keywayd reads to open the data.
   std::vector<std::string> needed_files;
-  // The configuration without the options `dir`. With --data-dir, it opens a copy of the member's data.
-  std::string relocatable_text;
 };
 
 // `data_dir`, unless it is empty, replaces [node] data_dir. Of the plugins, only the storage and log plugins are loaded,

@@ -671,7 +671,7 @@ Options CheckPluginOptions(const Config& config, const PluginSection& section,
                            std::span<const kw_config_field> fields, std::vector<ConfigError>* errors) {
   constexpr std::string_view kIgnored[] = {"plugin", "listen_urls"};
   std::map<std::string, std::string> supplied = section.defaults;
-  supplied["dir"] = config.data_dir + (config.data_dir.ends_with('/') ? "" : "/") + section.kind;
+  supplied["dir"] = DefaultDirectory(config, section);
   if (section.kind == "auth") {  // Further sections of the same plugin get auth-2, auth-3 and so on.
     const auto number = 1 + std::ranges::count_if(config.plugins, [&](const PluginSection& other) {
                           return other.kind == "auth" && other.plugin == section.plugin &&
@@ -691,7 +691,7 @@ Options CheckPluginOptions(const Config& config, const PluginSection& section,
   }
   // A joining node that was given no token learns it from the cluster, and saves it for its restarts.
   if (section.plugin == "transport-tcp" && config.join_existing && !HasConfiguredToken(config)) {
-    supplied["token_file"] = config.data_dir + "/cluster-token";
+    supplied["token_file"] = config.member_dir() + "/cluster-token";
   }
   const size_t ignored_count = section.kind == "transport" ? 2 : 1;
   return CheckSection(section.raw, fields, std::span(kIgnored).first(ignored_count), supplied, errors);

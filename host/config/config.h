@@ -85,6 +85,11 @@ struct StartConfig {
 };
 
 struct Config {
+  // Returns the directory of the member's own files.
+  [[nodiscard]] std::string member_dir() const {
+    return policy.has_etcd_layout ? data_dir + (data_dir.ends_with('/') ? "member" : "/member") : data_dir;
+  }
+
   std::string file;  // For messages.
 
   std::string name;
@@ -116,6 +121,7 @@ struct Config {
     std::string site;
     int32_t leader_priority = 0;
     uint64_t finalize_after_ms = 0;  // 0 means that upgrades are finalized manually.
+    bool has_etcd_layout = false;    // No option sets it. See host/common/etcd_layout.h.
   } policy;
   uint64_t cache_bytes = 0;
   uint64_t index_checkpoint_after = 0;

@@ -106,10 +106,16 @@ void ReadStacks(const Document& document, Config* config, std::vector<ConfigErro
   }
 }
 
+std::string DefaultDirectory(const Config& config, const PluginSection& section) {
+  const std::string parent =
+      section.kind == "storage" || section.kind == "log" ? config.member_dir() : config.data_dir;
+  return parent + (parent.ends_with('/') ? "" : "/") + section.kind;
+}
+
 std::string StackDirectory(const Config& config, const PluginSection& section) {
   const auto dir = std::ranges::find(section.raw.values, "dir", &RawValue::key);
   if (dir != section.raw.values.end()) return dir->text;
-  return config.data_dir + (config.data_dir.ends_with('/') ? "" : "/") + section.kind;
+  return DefaultDirectory(config, section);
 }
 
 }  // namespace keyway

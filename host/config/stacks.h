@@ -14,6 +14,9 @@ namespace keyway {
 // [encryption] if it is among config->kernel_sections, and puts its plugin directly around the engine and the log.
 void ReadStacks(const Document& document, Config* config, std::vector<ConfigError>* errors);
 
+// Returns the default of a section's option `dir`.
+std::string DefaultDirectory(const Config& config, const PluginSection& section);
+
 // Returns the directory of a [storage] or [log] section, which all plugins of its stack share.
 std::string StackDirectory(const Config& config, const PluginSection& section);
 

@@ -1,116 +1,150 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/data/export.h"
 
-#include <algorithm>
-#include <cstdio>
-#include <string>
+#include <fcntl.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
-#include "kernel/base/coding.h"
-#include "host/offline/offline.h"
+#include <algorithm>
+#include <span>
+
+#include "host/common/file_status.h"
+#include "host/data/recover.h"
+#include "keyway/etcd_file.hpp"
+#include "layout/disk_files.h"
+#include "status/propagate.h"
 
 namespace keyway {
 namespace {
 
-class Item {
- public:
-  explicit Item(char kind) : bytes_(1, kind) {}
-  Item& Number(uint64_t number) {
-    PutVarint(&bytes_, number);
-    return *this;
+namespace fs = std::filesystem;
+
+constexpr off_t kCopyStepBytes = 8 << 20;
+
+using VisitEntry = std::function<absl::Status(const fs::directory_entry&)>;
+
+// It leaves out the lock file, and data that was set aside.
+absl::Status VisitEntriesToCopy(const fs::path& directory, const VisitEntry& visit) {
+  std::error_code code;
+  for (fs::recursive_directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
+    if (at.depth() == 0 && IsSetAsideName(at->path().filename().string())) {
+      at.disable_recursion_pending();
+    } else if (at->path().filename() != entry_names::kLock) {
+      KW_RETURN_IF_ERROR(visit(*at));
+    }
   }
-  Item& Bytes(kw_slice bytes) {
-    PutBytes(&bytes_, ToView(bytes));
-    return *this;
+  return MakeFileStatus(code.value(), "list", directory);
+}
+
+// It skips holes, because the log's segments and a store are made larger than what they hold.
+absl::Status CopySparseFile(const fs::path& from, const fs::path& to, protocol::Progress* progress,
+                            protocol::Channel* channel) {
+  const layout::OpenFile in(from, O_RDONLY);
+  const off_t size = in.get() < 0 ? -1 : ::lseek(in.get(), 0, SEEK_END);
+  if (size < 0) return MakeFileStatus(errno, "read", from);
+  const layout::OpenFile out(to, O_WRONLY | O_CREAT | O_EXCL);
+  if (out.get() < 0 || ::ftruncate(out.get(), size) != 0) return MakeFileStatus(errno, "write", to);
+  for (off_t at = ::lseek(in.get(), 0, SEEK_DATA); at >= 0; at = ::lseek(in.get(), at, SEEK_DATA)) {
+    const off_t hole = ::lseek(in.get(), at, SEEK_HOLE);
+    if (hole < 0 || ::lseek(out.get(), at, SEEK_SET) < 0) return MakeFileStatus(errno, "copy", from);
+    while (at < hole) {
+      const ssize_t count = ::sendfile(out.get(), in.get(), &at, static_cast<size_t>(std::min(hole - at, kCopyStepBytes)));
+      if (count <= 0) return MakeFileStatus(count < 0 ? errno : EIO, "copy", from.string() + " to " + to.string());
+      // The engine syncs the copy later, and must not find gigabytes of dirty pages then.
+      ::sync_file_range(out.get(), at - count, count, SYNC_FILE_RANGE_WRITE);
+      progress->done += static_cast<uint64_t>(count);
+      channel->Report(*progress);
+    }
   }
-  Item& List(const kw_slice* texts, size_t count) {
-    Number(count);
-    std::for_each(texts, texts + count, [this](kw_slice text) { Bytes(text); });
-    return *this;
+  return MakeFileStatus(errno == ENXIO ? 0 : errno, "read", from);  // ENXIO means that no data follows.
+}
+
+// Returns the places of the copies.
+absl::StatusOr<std::vector<PluginDirectory>> CopyMemberFiles(std::vector<PluginDirectory> directories,
+                                                             const fs::path& scratch, protocol::Channel* channel) {
+  protocol::Progress progress = {.phase = "copying"};
+  for (const PluginDirectory& directory : directories) {
+    KW_RETURN_IF_ERROR(VisitEntriesToCopy(directory.path, [&](const fs::directory_entry& entry) {
+      if (struct stat status = {}; ::stat(entry.path().c_str(), &status) == 0 && S_ISREG(status.st_mode))
+        progress.total += static_cast<uint64_t>(std::min<off_t>(status.st_size, status.st_blocks * 512));
+      return absl::OkStatus();
+    }));
   }
-  // Whoever reads them may have left: stdout says so in the end.
-  void Send() const {
-    std::string head;
-    PutFixed32(&head, static_cast<uint32_t>(bytes_.size()));
-    std::fwrite(head.data(), 1, head.size(), stdout);
-    std::fwrite(bytes_.data(), 1, bytes_.size(), stdout);
+  // This must fail once keywayctl has deleted the parent.
+  const auto create = [](const fs::path& path) {
+    return MakeFileStatus(::mkdir(path.c_str(), 0700) == 0 ? 0 : errno, "create", path);
+  };
+  for (PluginDirectory& directory : directories) {
+    const fs::path from = std::exchange(directory.path, scratch / directory.kind);
+    KW_RETURN_IF_ERROR(create(directory.path));
+    KW_RETURN_IF_ERROR(VisitEntriesToCopy(from, [&](const fs::directory_entry& entry) {
+      const fs::path to = directory.path / entry.path().lexically_relative(from);
+      std::error_code ignored;
+      return entry.is_directory(ignored) ? create(to) : CopySparseFile(entry.path(), to, &progress, channel);
+    }));
   }
-
- private:
-  std::string bytes_;
-};
-
-void Send(const kw_snapshot_lease& lease) {
-  Item('l').Number(static_cast<uint64_t>(lease.id)).Number(static_cast<uint64_t>(lease.granted_ttl_s)).Send();
+  return directories;
 }
 
-void Send(const kw_member& member) {
-  Item('m')
-      .Number(member.id)
-      .Bytes(member.name)
-      .Number(member.is_learner)
-      .List(member.peer_urls, member.peer_url_count)
-      .List(member.client_urls, member.client_url_count)
-      .Send();
+// Adds the store to `file`, and calls `after_chunk` in between.
+absl::StatusOr<bbolt::Layout> EncodeStore(const core::CoreConfig& config, const core::CoreDeps& deps,
+                                          const std::string& etcd_version, EtcdFile* file,
+                                          const std::function<void(const kw_snapshot&)>& after_chunk) {
+  bbolt::Layout layout;
+  const auto add_chunk = [&](const kw_reply& reply) {
+    const kw_snapshot& chunk = *reply.snapshot;
+    file->AddAllButRecords(reply);
+    for (const kw_snapshot_record& record : std::span(chunk.records, chunk.record_count)) file->Add(record);
+    if (chunk.is_last != 0) layout = file->Finish(chunk, etcd_version);
+    after_chunk(chunk);
+  };
+  if (std::string error; !core::ReadStore(config, deps, add_chunk, &error)) return absl::DataLossError(error);
+  return layout;
 }
 
-void Send(const kw_snapshot_user& user) {
-  Item('u').Bytes(user.name).Bytes(user.secret).List(user.roles, user.role_count).Send();
-}
+// It reads the store twice, because etcd's file begins with the places of its parts.
+absl::Status SendEtcdFile(const OfflineWork& work, const std::string& etcd_version, const core::CoreDeps& deps,
+                          const core::RecoveryPlan& plan) {
+  protocol::ExportedFile head;
+  protocol::Progress progress = {.phase = "measuring", .total = plan.revisions, .counts_revisions = true};
+  int64_t last_revision = 0;
+  const auto note_chunk = [&](const kw_snapshot& chunk) {
+    for (const kw_rule& rule : std::span(chunk.rules, chunk.rule_count)) {
+      if (rule.kind == KW_RULE_CLOSED_PREFIX) head.closed_prefixes.emplace_back(View(rule.name), View(rule.value));
+    }
+    for (const kw_snapshot_record& record : std::span(chunk.records, chunk.record_count))
+      progress.done += std::exchange(last_revision, record.revision) != record.revision ? 1 : 0;
+    work.channel->Report(progress);
+  };
+  EtcdFile measured;
+  KW_ASSIGN_OR_RETURN(const auto layout, EncodeStore(work.core, deps, etcd_version, &measured, note_chunk));
+  head.bytes = layout.bytes();
+  work.channel->Send(head);
 
-void Send(const kw_snapshot_role& role) {
-  Item item('r');
-  item.Bytes(role.name).Number(role.permission_count);
-  std::for_each(role.permissions, role.permissions + role.permission_count,
-                [&](const kw_permission& one) { item.Number(one.kind).Bytes(one.key).Bytes(one.end); });
-  item.Send();
-}
-
-void Send(const kw_alarm& alarm) { Item('a').Number(alarm.member_id).Number(alarm.kind).Send(); }
-
-void Send(const kw_rule& rule) { Item('c').Number(rule.kind).Bytes(rule.name).Bytes(rule.value).Send(); }
-
-void Send(const kw_snapshot_record& record) {
-  Item('k')
-      .Number(static_cast<uint64_t>(record.revision))
-      .Number(record.sub)
-      .Number(record.is_delete)
-      .Bytes(record.record)
-      .Send();
-}
-
-template <typename T>
-void SendAll(const T* items, size_t count) {
-  std::for_each(items, items + count, [](const T& item) { Send(item); });
-}
-
-void Send(const kw_reply& reply) {
-  const kw_snapshot& chunk = *reply.snapshot;
-  SendAll(chunk.leases, chunk.lease_count);
-  SendAll(reply.members, reply.member_count);
-  SendAll(chunk.users, chunk.user_count);
-  SendAll(chunk.roles, chunk.role_count);
-  SendAll(reply.alarms, reply.alarm_count);
-  SendAll(chunk.rules, chunk.rule_count);
-  SendAll(chunk.records, chunk.record_count);
-  if (chunk.auth_revision != 0) Item('s').Number(chunk.is_auth_enabled).Number(chunk.auth_revision).Send();
-  if (chunk.is_last == 0) return;
-  Item('e')
-      .Number(chunk.raft_index)
-      .Number(chunk.raft_term)
-      .Number(static_cast<uint64_t>(chunk.revision))
-      .Number(static_cast<uint64_t>(chunk.compact_revision))
-      .Number(chunk.is_compacted)
-      .Number(chunk.cluster_version)
-      .Send();
+  EtcdFile file(layout);
+  const auto send_output = [&](const kw_snapshot& /*chunk*/) {
+    if (!file.output().empty()) work.channel->Send(protocol::FileBytes{file.output()});
+    file.output().clear();
+  };
+  KW_ASSIGN_OR_RETURN(const auto again, EncodeStore(work.core, deps, etcd_version, &file, send_output));
+  if (again != layout)
+    return absl::DataLossError("the member's data changed between two reads. Check the disk, and run the command again");
+  work.channel->Send(protocol::FileBytes{});
+  return absl::OkStatus();
 }
 
 }  // namespace
 
-bool SendExport(const core::CoreConfig& config, const core::CoreDeps& deps) {
-  std::string error;
-  const bool is_sent = core::ReadStore(config, deps, [](const kw_reply& chunk) { Send(chunk); }, &error);
-  if (!is_sent) Item('x').Bytes(ToSlice(error)).Send();
-  return std::fflush(stdout) == 0 && is_sent;
+absl::Status ExportMember(const OfflineWork& work, const protocol::Export& request) {
+  const std::vector<PluginDirectory>& directories = work.directory->paths().directories;
+  if (directories.size() != 2)
+    return absl::FailedPreconditionError("the [storage] or [log] plugin has no option `dir`, so its files cannot be copied");
+  KW_RETURN_IF_ERROR(ConfirmOpenedData(work));
+  KW_ASSIGN_OR_RETURN(const auto places, CopyMemberFiles(directories, request.scratch_directory, work.channel));
+  work.directory->Close();  // The member may start again.
+  work.channel->Report({.phase = "opening the copy"});
+  return RecoverCopy(work, places, std::bind_front(&SendEtcdFile, std::cref(work), request.etcd_version));
 }
 
 }  // namespace keyway

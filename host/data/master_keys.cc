@@ -14,6 +14,7 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "host/common/file_status.h"
 #include "host/config/stacks.h"
 #include "keyway/bbolt/format.hpp"
 #include "keyway/entry_names.hpp"
@@ -29,14 +30,8 @@ using Paths = std::vector<std::filesystem::path>;
 
 // The install script of `keywayctl cluster init` moves a machine's earlier data to DATA_DIR/before-cluster-DATE.
 constexpr char kBeforeClusterPrefix[] = "before-cluster-";
-constexpr char kSwapDirectory[] = "removed-00";  // See host/common/directory_swap.h.
+constexpr char kSwapDirectory[] = "removed-00";  // See host/data/directory_swap.h.
 constexpr char kKeyCommandHome[] = "/run/keyway-credentials";
-
-bool IsInsideDirectory(const std::filesystem::path& path, const std::filesystem::path& directory) {
-  std::error_code code;
-  const std::string prefix = std::filesystem::weakly_canonical(directory, code).string() + "/";
-  return (std::filesystem::weakly_canonical(path, code).string() + "/").starts_with(prefix);
-}
 
 // Returns whether `path` is a database of etcd, or a backup that is not encrypted.
 bool IsClearDatabase(const std::filesystem::path& path) {
@@ -107,6 +102,8 @@ Paths ListPlacesOfDataDirectory(const Config& config, const std::filesystem::pat
 // Returns the places in which Keyway, etcd or an operator may have left data.
 Paths ListLeftoverPlaces(const Config& config) {
   Paths places = ListPlacesOfDataDirectory(config, config.data_dir);
+  if (config.member_dir() != config.data_dir)
+    places.append_range(ListPlacesOfDataDirectory(config, config.member_dir()));
   for (const std::filesystem::path& former : layout::ListEntries(config.data_dir, kBeforeClusterPrefix)) {
     if (IsEncryptedDirectory(former / "storage")) {
       std::ranges::copy(ListPlacesOfDataDirectory(config, former), std::back_inserter(places));

@@ -1,42 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// keywayd --recover, which `keywayctl member recover` runs: a member begins a new cluster alone, with what it
-// has (host/offline). No port is opened.
-//
-// stdout has lines NAME=VALUE: the plan, then `ready=`. After a line `yes` on stdin it is done, which `done=`
-// says; anything else, or the end of stdin, leaves everything as it was. `error=` says why it cannot be.
-// A plan with a line `loss_refusal=` needs the line `yes, accept data loss` instead.
+// keywayd's side of `keywayctl member recover`: a member begins a new cluster alone, with what it has (host/offline).
 //
 // An intact store is changed by the engine's own atomic writes. A damaged store is copied and replaced by a DirectorySwap.
-// The old one stays as DIR.recovered, or as DIR/removed-N if it cannot leave DIR.
-// Whatever lies in a damaged block or page would else be met again by the engine's own merging, and by each snapshot.
+// The old one stays as DIR.recovered, or as DIR/removed-N if it cannot leave DIR. The engine's own merging, and each snapshot,
+// would otherwise meet the damaged block or page again.
 #pragma once
 
-#include <string>
-#include <vector>
+#include <functional>
 
-#include "host/config/config.h"
-#include "kernel/replica/core_config.h"
-#include "host/plugins/plugin_set.h"
+#include "host/data/data_plugins.h"
+#include "host/offline/offline.h"
 
 namespace keyway {
 
-struct Recovery {
-  const Config* config;
-  core::CoreConfig core;
-  core::CoreDeps deps;  // Store, log, logger and metrics.
-  PluginSet* plugins;   // Started.
-  PluginLoader* loader;
-  NodeServices* services;
-  std::vector<std::string> peer_urls;  // Empty: those that it had.
-  bool is_forced = false;              // Also a member that others know more than.
-  bool is_export = false;              // See export.h. The files are a copy.
-};
+absl::Status RecoverMember(const OfflineWork& work, const protocol::Recover& request);
 
-// Stops the plugins. Returns the exit code.
-int RecoverAlone(const Recovery& recovery);
-
-// The line `error=` of a reason that is found before.
-int RefuseRecovery(const std::string& reason);
+// Recovers a copy of the member's files in `places` for an export, and calls `read` while the result is open.
+absl::Status RecoverCopy(const OfflineWork& work, const std::vector<PluginDirectory>& places,
+                         const std::function<absl::Status(const core::CoreDeps&, const core::RecoveryPlan&)>& read);
 
 }  // namespace keyway

@@ -1,149 +1,134 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/data/restore.h"
 
-#include <unistd.h>
-
 #include <algorithm>
-#include <cstdio>
-#include <cstdlib>
-#include <string>
+#include <format>
 
 #include "absl/strings/str_join.h"
-#include "kernel/base/coding.h"
-#include "host/common/generated_cluster.h"
-#include "host/common/generated_config.h"
-#include "host/common/restore_request.h"
-#include "host/system/exit_codes.h"
-#include "host/data/data_plugins.h"
-#include "host/data/recover.h"
-#include "host/data/staged_plugins.h"
-#include "host/data/unused_data.h"
 #include "host/offline/offline.h"
+#include "host/times/time_file.h"
+#include "status/propagate.h"
 
 namespace keyway {
 namespace {
 
-constexpr uint32_t kItemBytesMax = 1u << 30;
-
-// The next item. False at the end of stdin, wherever that is.
-bool ReadItem(std::string* item) {
-  char head[4];
-  if (::fread_unlocked(head, 1, sizeof head, stdin) != sizeof head) return false;
-  const uint32_t bytes = Reader({head, sizeof head}).Fixed32();
-  if (bytes > kItemBytesMax) return false;
-  item->resize(bytes);
-  return ::fread_unlocked(item->data(), 1, bytes, stdin) == bytes;
+absl::Status CheckHasBothDirectories(const MemberPaths& paths) {
+  if (paths.directories.size() == 2) return absl::OkStatus();
+  return absl::FailedPreconditionError("the [storage] or [log] plugin has no option `dir`, so its data cannot be set aside");
 }
 
-uint64_t ReadNumberVariable(const char* name) {
-  const char* const text = std::getenv(name);
-  return text == nullptr ? 0 : std::strtoull(text, nullptr, 10);
-}
-
-// Returns an error text if the restore must not replace what the directories hold.
-std::string CheckMayReplace(const std::vector<PluginDirectory>& directories, UnusedData::Contents contents) {
-  using Contents = UnusedData::Contents;
-  if (ReadNumberVariable(restore_request::kReplaceVariable) != 0) {
-    return directories.size() == 2
-               ? ""
-               : "the [storage] or [log] plugin has no option `dir`, so its data cannot be set aside";
+// Decides what becomes of the files that are there.
+absl::StatusOr<SwapPlan> PlanRestore(const MemberDirectory& directory, const RestoreOptions& options) {
+  const std::vector<PluginDirectory>& directories = directory.paths().directories;
+  if (options.replaces_data) KW_RETURN_IF_ERROR(CheckHasBothDirectories(directory.paths()));
+  SwapPlan plan = {.command = "keywayctl snapshot restore"};
+  switch (directory.state()) {
+    case MemberState::kNoFiles:
+    case MemberState::kEmptyNode:
+    case MemberState::kRestoreInterrupted:
+    case MemberState::kRestoreInstalled:
+      plan.keeps_old_files = directory.lacked_all_files();  // Somebody may put data there meanwhile.
+      return plan;
+    case MemberState::kLogOnly:
+    case MemberState::kData:
+    case MemberState::kRestoreAbandoned:
+    case MemberState::kRestoreUnknown:
+      break;
   }
-  if (contents != Contents::kStore && contents != Contents::kLog) return "";
-  const bool is_store = contents == Contents::kStore;
-  return std::ranges::find(directories, is_store ? "storage" : "log", &PluginDirectory::kind)->path +
-         (is_store ? " is not empty" : " already holds data") +
-         ". Restore into an empty or new directory. Without --prefix, you can also set the data aside with "
-         "`keywayctl snapshot restore --replace`";
+  plan.keeps_old_files = plan.takes_all_files = true;
+  // A saved token would override the configured one, which the restored members must share.
+  plan.sets_token_aside = !options.keeps_token;
+  if (options.replaces_data) return plan;
+  return absl::FailedPreconditionError(
+      (directory.state() == MemberState::kLogOnly ? directories.back().path + " already holds data"
+                                                  : directories.front().path + " is not empty") +
+      ". Restore into an empty or new directory. Without --prefix, you can also set the data aside with "
+      "`keywayctl snapshot restore --replace`");
 }
 
-// Returns an error text if clients have seen revisions beyond the bump. keywayctl explains it.
-std::string CheckBumpSuffices(int64_t used_revision) {
-  const uint64_t bumped = ReadNumberVariable(restore_request::kBumpedRevisionVariable);
-  if (bumped == 0 || static_cast<uint64_t>(used_revision) <= bumped) return "";
-  std::printf("used_revision=%s\n", std::to_string(used_revision).c_str());
-  return "the bump is too small";
-}
-
-// Lets keywayctl judge the size of the new store. Returns an error text.
-std::string AwaitConfirmation(uint64_t store_bytes, bool* is_interrupted) {
-  if (ReadNumberVariable(restore_request::kConfirmVariable) == 0) return "";
-  std::printf("store_bytes=%s\nstaged=\n", std::to_string(store_bytes).c_str());
-  std::fflush(stdout);
-  std::string item;
-  *is_interrupted = !ReadItem(&item);
-  return !*is_interrupted && item.starts_with(restore_request::kInstallItem) ? "" : "the restore was canceled";
-}
-
-// Writes and closes the new store and log. Returns an error text.
-std::string WriteNewFiles(const Restoration& restoration, const std::vector<PluginDirectory>& directories,
-                          core::RestoredStore* restored, bool* is_interrupted) {
-  static char input_buffer[256 << 10];  // With the default size, there would be a system call for every 4 KiB.
-  std::setvbuf(stdin, input_buffer, _IOFBF, sizeof input_buffer);
-  StagedPlugins staged(*restoration.config, directories, restoration.loader, restoration.services);
-  std::string error = staged.Start();
-  if (!error.empty()) return error;
-  const auto read_next = [is_interrupted](std::string* item) {
-    *is_interrupted = !ReadItem(item);
-    return !*is_interrupted && !item->starts_with(restore_request::kCancelItem);
-  };
-  const core::CoreDeps deps = CoreDepsOf(staged.plugins(), *restoration.services);
-  if (core::Restore(restoration.core, deps, read_next, restored, &error)) return "";
-  return error.empty() ? "the store or the log failed without a reason" : error;
-}
-
-int ReportRestored(const core::CoreConfig& config, const Membership& members, const DirectorySwap& swap) {
-  std::printf("cluster=%s\n", HexId(members.cluster_id()).c_str());
-  for (const auto& member : config.initial_members) {
-    const Member* const restored = members.FindByName(member.name);
-    if (restored == nullptr || restored->is_learner) continue;
-    std::printf("voter=%s=%s\n", member.name.c_str(), absl::StrJoin(restored->peer_urls, ",").c_str());
+protocol::KeptData ListKeptData(const MemberPaths& paths, const DirectorySwap& swap) {
+  protocol::KeptData kept = {.paths = swap.ListKeptPaths()};
+  for (const PluginDirectory& directory : paths.directories) {
+    for (const std::string path : ListKeptDirectories(directory.path)) {
+      if (!std::ranges::contains(kept.paths, path)) kept.earlier_paths.push_back(path);
+    }
   }
-  for (const std::string& path : swap.ListKeptPaths()) std::printf("kept=%s\n", path.c_str());
-  std::puts("done=");
-  return std::fflush(stdout) == 0 ? kExitOk : kExitRuntime;
+  return kept;
+}
+
+// Receives the backup, and writes and closes the new store and log.
+absl::StatusOr<core::RestoredStore> WriteNewFiles(const OfflineWork& work, const RestoreOptions& options,
+                                                  DirectorySwap* swap) {
+  const MemberPaths& paths = work.directory->paths();
+  work.channel->Send(protocol::Opened{.is_adoption = options.maybe_adoption != nullptr});
+  KW_ASSIGN_OR_RETURN(const auto backup, work.channel->Receive<protocol::Backup>());
+  // These notes can be read even if the earlier store is damaged, or its master key is lost.
+  const std::vector<times::Note> notes = times::ReadTimeFile(paths.member_dir).notes;
+  if (backup.bumped_revision != 0 && !notes.empty() && notes.back().revision > backup.bumped_revision) {
+    work.channel->Send(protocol::RevisionUsed{notes.back().revision});
+    return absl::FailedPreconditionError("the bump is too small");
+  }
+  KW_RETURN_IF_ERROR(swap->Begin(EstimateSpaceNeed(work.config, backup.record_bytes)));
+  DataPlugins plugins(work.config, ListNewPlaces(paths.directories), work.plugins);
+  KW_RETURN_IF_ERROR(plugins.Start());
+  absl::Status input;
+  const auto read_next = [&](std::string* item) { return (input = work.channel->ReceiveBytes(item)).ok(); };
+  core::RestoredStore restored;
+  std::string error;
+  if (core::Restore(work.core, plugins.deps(), options.maybe_adoption, read_next, &restored, &error)) return restored;
+  KW_RETURN_IF_ERROR(input);
+  return absl::InternalError(error.empty() ? "the store or the log failed without a reason" : error);
 }
 
 }  // namespace
 
-int RestoreBackup(const Restoration& restoration) {
-  using Contents = UnusedData::Contents;
-  const Config& config = *restoration.config;
-  const std::vector<PluginDirectory> directories = ListPluginDirectories(config, restoration.options);
-  UnusedData unused(config, restoration.options);
-  DirectorySwap swap(directories, config.data_dir);
-  Contents contents = Contents::kStore;
-  std::string error = unused.InspectBeforeRestore(&contents);
-  if (error.empty()) error = CheckMayReplace(directories, contents);
-  if (error.empty()) error = CheckBumpSuffices(restoration.used_revision);
-  if (error.empty()) error = std::string(swap.LockOldFiles().message());
-  if (!error.empty()) return RefuseRecovery(error);
-
-  const SpaceNeed need = EstimateSpaceNeed(config, ReadNumberVariable(restore_request::kBytesVariable));
-  const bool has_data = contents == Contents::kStore || contents == Contents::kLog;
-  // A saved token would override the configured one, which the restored members must share.
-  const SwapPlan plan = {.command = "keywayctl snapshot restore",
-                         .keeps_old_files = contents != Contents::kUnused,
-                         .takes_all_files = has_data,
-                         .sets_token_aside = has_data && !KeepsSavedToken(config.file)};
-  core::RestoredStore restored;
-  bool is_interrupted = false;
-  error = unused.MarkRestore();
-  if (error.empty()) error = std::string(swap.Begin(need).message());
-  if (error.empty()) error = WriteNewFiles(restoration, directories, &restored, &is_interrupted);
-  if (error.empty()) error = AwaitConfirmation(restored.bytes, &is_interrupted);
-  if (error.empty()) error = unused.MarkRestoredFiles();
-  // If member/ was deleted before the restore, keyway-etcd must not set the restored data aside.
-  if (error.empty()) ::unlink((config.data_dir + kExpectedStampsFile).c_str());
-  if (error.empty()) error = std::string(swap.Commit(plan).message());
-  if (!error.empty() && !swap.is_committed()) {
-    swap.Abort();
-    // An interruption shows the operator no error, so the mark must keep the member from starting empty.
-    if (!is_interrupted) unused.CancelRestore();
-    return RefuseRecovery(has_data ? error + ". The earlier data is unchanged" : error);
+absl::Status RestoreBackup(OfflineWork work, const RestoreOptions& options) {
+  MemberDirectory& directory = *work.directory;
+  if (work.config.policy.start.initial_auth) work.core.policy.start.root_secret.emplace();
+  KW_ASSIGN_OR_RETURN(const SwapPlan plan, PlanRestore(directory, options));
+  KW_RETURN_IF_ERROR(directory.BeginRestore());
+  DirectorySwap swap(directory.paths().directories, directory.paths().member_dir);
+  const absl::StatusOr<core::RestoredStore> restored = WriteNewFiles(work, options, &swap);
+  absl::Status status = restored.status();
+  if (status.ok()) {
+    work.channel->Send(protocol::Staged{restored->bytes});
+    status = work.channel->Receive<protocol::Proceed>().status();
   }
-  if (error.empty()) restoration.on_installed();
-  if (error.empty()) error = unused.EndRestore();
-  return error.empty() ? ReportRestored(restoration.core, restored.members, swap) : RefuseRecovery(error);
+  if (status.ok()) status = directory.MarkRestoredFiles();
+  if (status.ok()) status = swap.Commit(plan);
+  // An interruption shows the operator no error, so the mark must stay, and keep the member from starting empty.
+  if (swap.is_committed() || absl::IsCancelled(status)) directory.ConfirmCreation();
+  if (!status.ok() && !swap.is_committed() && plan.takes_all_files)
+    return {status.code(), std::string(status.message()) + ". The earlier data is unchanged"};
+  KW_RETURN_IF_ERROR(status);
+  if (const absl::Status guard = directory.KeepEtcdOut(); !guard.ok())
+    Log(work.plugins.services->logger, KW_LOG_WARN, "etcd_guard_not_written", {{"reason", std::string(guard.message())}});
+  KW_RETURN_IF_ERROR(directory.RecordData());
+  KW_RETURN_IF_ERROR(directory.EndRestore());
+
+  protocol::Restored result = {.cluster_id = restored->members.cluster_id(), .kept = ListKeptData(directory.paths(), swap)};
+  for (const InitialMember& initial : work.core.initial_members) {
+    const Member* const member = restored->members.FindByName(initial.name);
+    if (member != nullptr && !member->is_learner)
+      result.voters.push_back(std::format("{}={}", initial.name, absl::StrJoin(member->peer_urls, ",")));
+  }
+  work.channel->Send(result);
+  return absl::OkStatus();
+}
+
+absl::Status SetDataAside(const OfflineWork& work) {
+  const MemberPaths& paths = work.directory->paths();
+  KW_RETURN_IF_ERROR(CheckHasBothDirectories(paths));
+  work.channel->Send(protocol::Opened{});
+  KW_RETURN_IF_ERROR(work.channel->Receive<protocol::Proceed>().status());
+  DirectorySwap swap(paths.directories, paths.member_dir);
+  if (!work.directory->lacked_all_files()) {
+    work.directory->ConfirmCreation();
+    KW_RETURN_IF_ERROR(swap.Begin({}));
+    KW_RETURN_IF_ERROR(swap.Commit({.command = "keywayctl migrate restart", .keeps_old_files = true, .takes_all_files = true}));
+  }
+  work.channel->Send(ListKeptData(paths, swap));
+  return absl::OkStatus();
 }
 
 }  // namespace keyway

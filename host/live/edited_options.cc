@@ -8,7 +8,6 @@
 #include <string_view>
 
 #include "absl/strings/numbers.h"
-#include "host/common/restart_check.h"
 
 namespace keyway {
 namespace {
@@ -54,7 +53,9 @@ std::string EncodeOptions(const OptionTable& table) {
                   std::to_string(entry.option.values.size())});
     words.insert(words.end(), entry.option.values.begin(), entry.option.values.end());
   }
-  return JoinQuotedWords(words);
+  std::ostringstream text;
+  for (const std::string& word : words) text << std::quoted(word) << ' ';
+  return text.str();
 }
 
 std::vector<std::string> ListEditedOptions(const OptionTable& running, const std::string& encoded) {

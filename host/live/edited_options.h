@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Compares a running member's options with those that its next start would have. A restart check
-// (host/common/restart_check.h) prints the latter in this form, as quoted words:
+// (host/restart/restart_probe.h) prints the latter in this form, as quoted words:
 //
 //   "options-1"  { SECTION  KEY  "set" | "default"  VALUE_COUNT  VALUE... }
 //

@@ -12,7 +12,6 @@
 #include "host/common/config_file.h"
 #include "host/common/generated_config.h"
 #include "host/common/machine_defaults.h"
-#include "host/common/restart_check.h"
 #include "host/live/edited_options.h"
 #include "host/live/issuer_settings.h"
 #include "host/live/overlay.h"

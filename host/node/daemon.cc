@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/node/daemon.h"
 
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
 #include <condition_variable>
+#include <csignal>
 #include <cstring>
 #include <functional>
 #include <mutex>
@@ -15,13 +17,12 @@
 #include <vector>
 
 #include "host/config/config.h"
+#include "host/data/backup_reader.h"
+#include "host/data/data_owner.h"
 #include "kernel/api/member_handle.h"
 #include "kernel/base/check.h"
 #include "kernel/base/reply_reaper.h"
 #include "kernel/base/watch_delivery.h"
-#include "host/data/auto_restore.h"
-#include "host/data/data_directory.h"
-#include "host/data/data_swap.h"
 #include "host/data/force_new_cluster.h"
 #include "host/node/kernel_table.h"
 #include "host/system/last_words.h"
@@ -35,16 +36,12 @@
 #include "host/node/running_node.h"
 #include "host/telemetry/quota_metrics.h"
 #include "host/system/real_clock.h"
-#include "host/data/recover.h"
 #include "host/data/data_plugins.h"
 #include "host/system/service_manager.h"
 #include "host/common/config_file.h"
 #include "host/common/distribution.h"
-#include "host/common/environment.h"
-#include "host/common/generated_cluster.h"
 #include "host/common/generated_config.h"
 #include "host/common/installation.h"
-#include "host/common/restart_check.h"
 #include "host/start/config_checks.h"
 #include "host/start/core_options.h"
 #include "host/telemetry/disk_metrics.h"
@@ -58,12 +55,9 @@
 #include "host/restart/restart_monitor.h"
 #include "host/telemetry/thread_metrics.h"
 #include "host/times/time_file.h"
-#include "host/data/unused_data.h"
 #include "host/plugins/fault_record.h"
 #include "host/plugins/plugin_set.h"
 #include "host/plugins/traced_callbacks.h"
-#include "keyway/owner.hpp"
-#include "layout/programs.h"
 #include "process/runtime.h"
 
 namespace keyway {
@@ -96,7 +90,7 @@ class Daemon {
   Daemon(const DaemonOptions& options, const SignalHandling& signals)
       : options_(options),
         signals_(signals),
-        logger_(&clock_, ParseLogLevel(options.log_level), options.log_format, GetLogOutputs()),
+        logger_(&clock_, ParseLogLevel(options.log_level), options.log_format, options.start().log_outputs),
         loader_(FindPluginDirectory()) {
     services_.clock = &clock_;
     services_.logger = &logger_;
@@ -115,25 +109,25 @@ class Daemon {
     deliver_to_sink = &DeliverTraced;
     if (VerifyDistribution(FindInstallationRoot(), "", &lock_) != kExitOk) return kExitUsage;
     lock_.Enforce(&loader_);
+    const protocol::Request& request = options_.request;
+    const auto* const restart_check = std::get_if<protocol::RestartCheck>(&request.work);
+    if (restart_check == nullptr && !std::holds_alternative<protocol::Start>(request.work)) return RunOffline();
     std::vector<ConfigError> errors;
-    std::string config_text;
-    config_ = ReadConfigFile(options_.config_file, options_.data_dir, loader_, &errors, &config_text);
-    if (options_.restore && errors.empty()) CorrectGeneratedCluster(config_text, &config_, &errors);
+    std::string config_text = request.config_text;
+    config_ = config_text.empty()
+                  ? ReadConfigFile(options_.config_file, options_.data_dir, loader_, &errors, &config_text)
+                  : ParseConfigText(config_text, options_.config_file, options_.data_dir, loader_, &errors);
     const size_t file_error_count = errors.size();
-    const auto restart_check = options_.check_only ? RestartCheckRequest::ReadFromEnvironment() : std::nullopt;
-    const bool is_offline = options_.recover || options_.restore || options_.exports;
-    if (is_offline) KeepOnlyDataPlugins(&config_);
-    if (options_.check_only && !restart_check && !config_.data_dir.empty()) StandInForService();
+    if (options_.check_only) StandInForService(config_);
     StartPluginWatchdog(config_, &logger_, &metrics_);
     PluginSet plugins(&config_, &loader_, &services_);
     // After a syntax error there is nothing to load.
     if (!config_.plugins.empty()) plugins.Load(&errors);
-    if (!is_offline && errors.empty()) CheckRestoreDirectories(config_, plugins, &errors);
+    if (errors.empty()) CheckRestoreDirectories(config_, plugins, &errors);
     if (errors.empty()) CheckAmbiguousQuantities(config_, plugins, &errors);
-    // The launcher and keywayctl generate configurations from flags that they have judged, and that may be etcd's.
-    const bool is_generated = IsGeneratedConfig(config_text) || (is_offline && IsDescriptorPath(options_.config_file));
-    if (!is_generated) CheckAmbiguousPaths(config_, plugins, &errors);
-    if (restart_check) {
+    // The launcher generates configurations from flags that it has judged, and that are etcd's.
+    if (!IsGeneratedConfig(config_text)) CheckAmbiguousPaths(config_, plugins, &errors);
+    if (restart_check != nullptr) {
       if (errors.empty()) std::fputs(EncodeOptions(ListLoadedOptions(config_, plugins)).c_str(), stdout);
       const int code = FinishRestartCheck(*restart_check, config_, plugins, errors, file_error_count);
       return std::fflush(stdout) == 0 ? code : kExitNoMemory;  // The output is a file in memory.
@@ -147,26 +141,28 @@ class Daemon {
       std::fputs(PrintConfig(config_, plugins.PluginOptions()).c_str(), stdout);
       return std::fflush(stdout) == 0 ? kExitOk : kExitRuntime;
     }
-    if (is_offline) {
-      const std::string fault = DataDirectory(config_, plugins.PluginOptions()).ActAsOwner();
-      if (!fault.empty()) return RefuseRecovery(fault);
-      signals_.watch_signals(&logger_, 0, [] { _exit(kExitRuntime); }, nullptr);  // It may end anywhere.
-      return WorkOffline({&options_, &config_, &plugins, &loader_, &services_, &keys_});
-    }
     ReportStartSetup(options_.config_file, IsGeneratedConfig(config_text), &metrics_);
     restart_monitor_.emplace(RestartProbe(options_, config_, std::move(config_text), plugins), &logger_, &metrics_);
     return RunNode(&plugins);
   }
 
  private:
+  int RunOffline() {
+    const auto on_user_chosen = [this] {
+      // This process must not outlive its tool, or it would disturb the next attempt. A change of user clears the setting.
+      ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+      signals_.watch_signals(&logger_, 0, [] { _exit(kExitRuntime); }, nullptr);  // It may end anywhere.
+    };
+    return WorkOffline(options_.request, options_.maybe_channel, {&loader_, &services_, &keys_, on_user_chosen});
+  }
+
   int RunNode(PluginSet* plugins) {
     const auto wake = [this] {
       identity_gate_.NoteChange();
       Wake();
     };
     live_.emplace(config_, LiveConfig::Dependencies{&options_, plugins, &loader_, &services_, &logger_, wake});
-    const DataDirectory directory(config_, plugins->PluginOptions());
-    if (const std::string fault = directory.ActAsOwner(); !fault.empty()) return Fail(fault);
+    if (const absl::Status status = ActAsDataOwner(config_, plugins->PluginOptions()); !status.ok()) return Fail(status);
     signals_.start_last_guard([this] { TellWhatHangs(); });
     const int safe_stop_s = static_cast<int>((config_.policy.start.safe_stop_ms + 999) / 1000);
     const auto on_terminate = [this] {
@@ -178,20 +174,15 @@ class Daemon {
       is_reload_signaled_.store(true);
       Wake();
     });
-    const DataSwap swap(config_, plugins->PluginOptions());
-    if (const std::string fault = swap.FinishPending(); !fault.empty()) return Fail(fault);
-    unused_.emplace(config_, plugins->PluginOptions());
-    const bool has_abandoned_restore = unused_->HasAbandonedRestore();
-    if (const std::string fault = unused_->CheckNoRestore(); !fault.empty()) return Fail(fault);
-    if (has_abandoned_restore) {
-      Log(&logger_, KW_LOG_WARN, "restore_abandoned",
-          {{"reason", "a restore was interrupted, so this member serves the data that it had before"},
-           {"hint", "to get the data of the backup, stop the member and run the restore again"}});
+    directory_.emplace(MemberPaths::Of(config_, plugins->PluginOptions()), options_.start().locks);
+    if (const absl::Status status = OpenDirectory(); !status.ok()) {
+      directory_->UndoCreation();
+      return Fail(status);
     }
-    int code = Serve(plugins, directory, swap);
+    int code = Serve(plugins);
     if (code == kRestartInPlace && !is_terminating_.load()) return code;
     if (code == kRestartInPlace) code = kExitOk;
-    if (!may_have_been_used_) directory.UndoFirstStart();
+    directory_->UndoCreation();
     if (code == kExitUsage) return code;  // What is wrong has been printed.
     // The last line says why.
     if (code == kExitOk) {
@@ -202,12 +193,30 @@ class Daemon {
     return code;
   }
 
-  // What root can read, the service perhaps cannot: a check by root is one by the owner of the data, if the file is one
-  // that he can read.
-  void StandInForService() const {
-    // keyway-etcd generates the file in the data directory, and starts the node as the user who checks it.
-    if (options_.config_file == config_.data_dir + "/keyway.toml") return;
-    if (OwnerCanRead(config_.data_dir, options_.config_file)) (void)BecomeOwnerOf(config_.data_dir);
+  absl::Status OpenDirectory() {
+    if (absl::Status status = directory_->Open(MemberDirectory::Access::kCreate); !status.ok()) return status;
+    switch (directory_->state()) {
+      case MemberState::kNoFiles:
+        return directory_->CheckCanRecordData();
+      case MemberState::kEmptyNode:
+      case MemberState::kLogOnly:
+      case MemberState::kData:
+        return absl::OkStatus();
+      case MemberState::kRestoreAbandoned:
+        Log(&logger_, KW_LOG_WARN, "restore_abandoned",
+            {{"reason", "a restore was interrupted, so this member serves the data that it had before"},
+             {"hint", "to get the data of the backup, stop the member and run the restore again"}});
+        [[fallthrough]];
+      case MemberState::kRestoreInstalled:
+        return directory_->EndRestore();
+      case MemberState::kRestoreInterrupted:
+      case MemberState::kRestoreUnknown:
+        break;
+    }
+    return absl::FailedPreconditionError(
+        "a restore into this data directory was interrupted. Run the restore again, with the same `keywayctl "
+        "snapshot restore` or `keywayctl import` command. To start without it, delete " +
+        directory_->restore_mark());
   }
 
   // Whatever hangs afterwards, a failed node ends soon, so that it can be started anew.
@@ -234,7 +243,7 @@ class Daemon {
          {"reason", failure == nullptr ? "a signal requested the shutdown" : *failure}});
   }
 
-  int Serve(PluginSet* plugins, const DataDirectory& directory, const DataSwap& swap) {
+  int Serve(PluginSet* plugins) {
     const std::string distribution = ReadDistribution(FindInstallationRoot()).name;
     Log(&logger_, KW_LOG_INFO, "node_starting",
         {{"product", kProduct},
@@ -256,14 +265,12 @@ class Daemon {
     if (config_.force_new_cluster || config_.encryption) {  // These steps cannot be undone if a port is in use.
       absl::Status ports = CheckListenUrls(plugins->ListenClientUrls());
       ports.Update(CheckListenUrls(config_.listen_peer_urls));
-      if (!ports.ok()) unused_->UndoCreation();
       if (!ports.ok()) return Fail(ports);
     }
     if (const std::string fault = PrepareEncryption(); !fault.empty()) return Fail(fault);
     if (config_.force_new_cluster) {
-      const std::string fault = ForceNewCluster(config_, CoreConfigOf(config_, {}), &loader_, services_);
-      if (!fault.empty()) unused_->UndoCreation();
-      if (!fault.empty()) return Fail(fault);
+      const absl::Status forced = ForceNewCluster(config_, CoreConfigOf(config_, {}), {&loader_, &services_});
+      if (!forced.ok()) return Fail(forced);
     }
     absl::Status status = plugins->Create();
     if (status.ok()) status = plugins->Start();
@@ -273,9 +280,10 @@ class Daemon {
     if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) == 0)
       ReportVolatileDisks(config_, plugins->PluginOptions(), &logger_, &metrics_);
     core::CoreConfig core = CoreConfigOf(config_, etcd_urls);
-    core.policy.start.was_removed = swap.HasRemovedData();
-    core.policy.start.misses_store = unused_->HasStoreElsewhere() && times::HasRecordedWrite(config_.data_dir);
-    AddPeerAliases(CoreDepsOf(*plugins, services_), &core);
+    core.policy.start.was_removed = directory_->history() == DataHistory::kSetAside;
+    core.policy.start.misses_store = directory_->history() == DataHistory::kRecorded;
+    core.policy.start.adopts_etcd_data = options_.start().adopts_etcd_data;
+    AddPeerAliases(options_.start(), CoreDepsOf(*plugins, services_), &core);
     std::vector<ConfigError> errors = CheckMemberUrls(config_, plugins->transport());
     const std::string unmet =
         CompleteStartPolicy(config_, services_, *plugins, &core.policy.start);
@@ -291,20 +299,19 @@ class Daemon {
           {{"reason", "peers are not authenticated, so this member will admit and replace no node"},
            {"hint", "use peer certificates, or set a secret [cluster] token on all members"}});
     }
-    return RunCore(std::move(core), plugins, directory, swap);
+    return RunCore(std::move(core), plugins);
   }
 
   // A wrong master key must not leave a new store or log behind, which would then refuse the right key. A node that
   // has never joined a cluster has nothing that needs its old key.
   int HandleStartFailure(const absl::Status& status, PluginSet* plugins) {
-    if (config_.encryption && absl::IsFailedPrecondition(status) && unused_->DiscardEmptyNode()) {
+    if (config_.encryption && absl::IsFailedPrecondition(status) && directory_->DiscardEmptyNode()) {
       Log(&logger_, KW_LOG_WARN, "empty_store_discarded", {{"reason", std::string(status.message())}});
       plugins->Stop();
       return kRestartInPlace;
     }
     const int failed = Fail(status);
     plugins->Stop();
-    unused_->UndoCreation();
     return failed;
   }
 
@@ -312,9 +319,12 @@ class Daemon {
     return node.started_empty() && __atomic_load_n(&node.state()->member_id, __ATOMIC_RELAXED) == 0;
   }
 
-  int RunCore(core::CoreConfig core, PluginSet* plugins, const DataDirectory& directory,
-              const DataSwap& swap) {
-    Readiness readiness(config_, plugins->transport(), unused_->was_empty(), &clock_, &logger_);
+  int RunCore(core::CoreConfig core, PluginSet* plugins) {
+    // The core may relate a new store to an old log, or the reverse.
+    if (!directory_->lacked_all_files()) directory_->ConfirmCreation();
+    const bool is_volatile = (plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0;
+    must_record_data_ = !is_volatile;
+    Readiness readiness(config_, plugins->transport(), directory_->lacked_files(), &clock_, &logger_);
     const ReplyReaper reaper;
     quota_metrics_.emplace(&metrics_, &*live_);
     thread_metrics_.emplace(&metrics_, &clock_);
@@ -334,17 +344,19 @@ class Daemon {
       plugins->Stop();
       return failed;
     }
-    WriteEtcdGuard(directory, &logger_);
+    if (const absl::Status guard = directory_->KeepEtcdOut(); !guard.ok())
+      Log(&logger_, KW_LOG_WARN, "etcd_guard_not_written", {{"reason", std::string(guard.message())}});
+    RecordData(node);
     UpdateOptions(&node, /*notifies=*/false);  // No client and no backup may see the file's overridden values.
     running.gate.Start();
     status = plugins->StartApis();
     if (status.ok()) options_.on_started();
     if (status.ok()) OpenFaultRecord(config_.data_dir, &metrics_);
-    may_have_been_used_ = status.ok() || HasOtherWaysIn();
-    const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &running.time_keeper, &logger_);
-    const bool is_volatile = status.ok() && (plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0;
+    const bool may_have_been_used = status.ok() || HasOtherWaysIn();
+    if (may_have_been_used) directory_->ConfirmCreation();
+    const times::TimeFileWriter time_file(status.ok() ? config_.member_dir() : "", &running.time_keeper, &logger_);
     if (status.ok()) restart_monitor_->Start(*keys_.table(), is_volatile, std::bind_front(&LiveConfig::NoteNextOptions, &*live_));
-    int code = status.ok() ? WaitForEnd(&node, running.memory, &readiness, swap) : Fail(status);
+    int code = status.ok() ? WaitForEnd(running, &readiness) : Fail(status);
     restart_monitor_->Stop();
     signals_.end_within(kShutdownLimitS);
     const bool had_failed = node.failed();
@@ -360,11 +372,21 @@ class Daemon {
     if (code == kExitOk && node.failed() && !is_expected) code = Fail(node.failure(), node.failure_reason());
     waits_for_.store("the shutdown of the storage, log and remaining plugins");
     plugins->Stop();
-    if (may_have_been_used_ && IsEmptyNode(node) && code != kRestartInPlace) unused_->MarkEmptyNode();
-    if (has_restore_failed_) unused_->DiscardEmptyNode();
+    if (may_have_been_used) directory_->FollowClusterVersion(running.cluster_version);
+    if (may_have_been_used && IsEmptyNode(node) && code != kRestartInPlace) directory_->MarkEmptyNode();
+    if (has_restore_failed_) directory_->DiscardEmptyNode();
     if (code == kRestartInPlace && node.failure_reason() == FailureReason::kClusterLost)
       return DiscardUnusedMember(node);
     return code;
+  }
+
+  // A member that has joined may still give up its ID and bootstrap, until it has received data.
+  void RecordData(const core::MemberHandle& node) {
+    const bool joins = config_.join_existing || config_.policy.start.is_auto;
+    if (!must_record_data_ || IsEmptyNode(node) || (joins && __atomic_load_n(&node.state()->serving, __ATOMIC_RELAXED) == 0)) return;
+    must_record_data_ = false;
+    if (const absl::Status status = directory_->RecordData(); !status.ok())
+      Log(&logger_, KW_LOG_WARN, "data_mark_not_written", {{"reason", std::string(status.message())}});
   }
 
   bool IsHandledAutomatically(FailureReason reason) const {
@@ -376,20 +398,20 @@ class Daemon {
 
   // Empties a member that has received no data, after its plugins have stopped.
   int DiscardUnusedMember(const core::MemberHandle& node) {
-    unused_->MarkEmptyNode();
-    if (!unused_->DiscardEmptyNode()) return Fail(node.failure());
+    directory_->MarkEmptyNode();
+    if (!directory_->DiscardEmptyNode()) return Fail(node.failure());
     Log(&logger_, KW_LOG_WARN, "unused_member_id_discarded", {});
     return kRestartInPlace;
   }
 
   // The core has stopped, and the API plugins still answer probes. `was_active`: this process has served as a member,
   // or has joined the cluster. Returns an exit code or kRestartInPlace.
-  int HandleCoreFailure(const core::MemberHandle& node, const DataSwap& swap, bool was_active) {
+  int HandleCoreFailure(const core::MemberHandle& node, bool was_active) {
     if (node.failure_reason() == FailureReason::kRejoining) return kRestartInPlace;
-    if (!IsHandledAutomatically(node.failure_reason()) || !swap.HasDirectories()) {
+    if (!IsHandledAutomatically(node.failure_reason()) || directory_->paths().directories.size() != 2) {
       return Fail(node.failure(), node.failure_reason());
     }
-    if (node.failure_reason() == FailureReason::kRestoreNeeded) return RestoreFirstMember(node, swap);
+    if (node.failure_reason() == FailureReason::kRestoreNeeded) return RestoreFirstMember(node);
     if (node.failure_reason() == FailureReason::kClusterLost) return kRestartInPlace;
     if (was_active) {
       // A supervisor would restart a process that exits, and the node would then undo its removal.
@@ -401,28 +423,24 @@ class Daemon {
       changed_.wait(lock, [this] { return is_terminating_.load(); });
       return kExitOk;
     }
-    std::string path;
-    if (const std::string fault = swap.CommitSetAside(&path); !fault.empty()) return Fail(fault);
+    const absl::StatusOr<std::string> path = CommitSetAside(directory_->paths());
+    if (!path.ok()) return Fail(path.status());
     Log(&logger_, KW_LOG_WARN, "removed_data_set_aside",
-        {{"directory", path},
+        {{"directory", *path},
          {"hint",
           "this node joins as a new member. Delete the directory when you no longer need the old data"}});
     return kRestartInPlace;
   }
 
-  int RestoreFirstMember(const core::MemberHandle& node, const DataSwap& swap) {
+  int RestoreFirstMember(const core::MemberHandle& node) {
     Log(&logger_, KW_LOG_INFO, "restore_started", {{"files", config_.policy.start.restore_from.size()}});
-    unused_->MarkEmptyNode();
-    std::string fault = swap.DiscardRestore();
-    if (fault.empty()) {
-      fault = RunAutoRestore(config_, layout::FindProgram("keywayctl"), swap.restoring_path(),
-                             node.initial_incarnations(), [this] { return is_terminating_.load(); });
-    }
-    has_restore_failed_ = !fault.empty() || is_terminating_.load();
-    if (has_restore_failed_) (void)swap.DiscardRestore();  // The next attempt reports a failure.
+    directory_->MarkEmptyNode();
+    OfflineWork work = {.config = config_, .core = CoreConfigOf(config_, {}), .plugins = {&loader_, &services_}};
+    work.core.policy.start.restore_incarnations = node.initial_incarnations();
+    const absl::Status status = RestoreAutomatically(directory_->paths(), work, [this] { return is_terminating_.load(); });
+    has_restore_failed_ = !status.ok();
     if (is_terminating_.load()) return kExitOk;
-    if (fault.empty()) fault = swap.CommitRestore();
-    if (!fault.empty()) return Fail(fault);
+    if (!status.ok()) return Fail(status);
     Log(&logger_, KW_LOG_INFO, "restore_finished", {});
     return kRestartInPlace;
   }
@@ -463,15 +481,18 @@ class Daemon {
     return config_.members.size() > 1 || std::ranges::count_if(config_.plugins, serves) > 1;
   }
 
-  int WaitForEnd(core::MemberHandle* node, const MemoryGuard& memory, Readiness* readiness, const DataSwap& swap) {
+  int WaitForEnd(const RunningNode& running, Readiness* readiness) {
+    core::MemberHandle* const node = running.node.get();
     // A start that fails earlier, or that never makes the node a member, leaves no record in the data directory.
     bool is_recording = false;
     const auto open_recorder = [&] {
       if (!IsEmptyNode(*node) && !std::exchange(is_recording, true)) services_.recorder.Open(config_.data_dir);
     };
     for (open_recorder(); !is_terminating_.load() && !node->failed(); open_recorder()) {
-      unused_->TrackEmptyNode(IsEmptyNode(*node));
-      live_->FollowMemoryLimit(memory.limit_bytes());
+      directory_->TrackEmptyNode(IsEmptyNode(*node));
+      RecordData(*node);
+      directory_->FollowClusterVersion(running.cluster_version);
+      live_->FollowMemoryLimit(running.memory.limit_bytes());
       UpdateOptions(node, readiness->has_notified());
       readiness->Poll(node);
       if (!readiness->failure().empty()) return Fail(readiness->failure());
@@ -485,7 +506,7 @@ class Daemon {
                         [this] { return is_woken_; });
       is_woken_ = false;
     }
-    if (node->failed()) return HandleCoreFailure(*node, swap, readiness->is_ready() || node->started_empty());
+    if (node->failed()) return HandleCoreFailure(*node, readiness->is_ready() || node->started_empty());
     WaitUntilSafeToStop(node);
     return kExitOk;
   }
@@ -518,9 +539,9 @@ class Daemon {
   KeySource keys_;
   NodeServices services_;
   Config config_;
-  bool may_have_been_used_ = false;  // A client or another member may have reached the node.
+  bool must_record_data_ = false;
   bool has_restore_failed_ = false;
-  std::optional<UnusedData> unused_;
+  std::optional<MemberDirectory> directory_;
   IdentityGate identity_gate_;
   std::optional<LiveConfig> live_;
   std::optional<QuotaMetrics> quota_metrics_;

@@ -1,29 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// keywayd --restore, --recover and --export, which work on a stopped member's data for keywayctl.
+// Serves the requests of host/common/protocol.h that work on a stopped member's files. No port is opened.
 #pragma once
 
-#include "host/data/data_directory.h"
-#include "host/data/master_keys.h"
-#include "host/plugins/plugin_set.h"
-#include "host/start/daemon_options.h"
+#include <functional>
+
+#include "host/data/data_plugins.h"
+#include "keyway/key_source.hpp"
 
 namespace keyway {
 
 // The pointers are borrowed.
-struct OfflineWork {
-  const DaemonOptions* options;
-  const Config* config;
-  PluginSet* plugins;  // They are loaded, and not created yet.
+struct OfflineHost {
   PluginLoader* loader;
   NodeServices* services;
   KeySource* keys;
+  // It runs once the process has its final user, and may start threads.
+  std::function<void()> on_user_chosen;
 };
 
 // Returns the exit code.
-int WorkOffline(const OfflineWork& work);
-
-// Calls DataDirectory::WriteEtcdGuard(), and logs a failure.
-void WriteEtcdGuard(const DataDirectory& directory, Logger* logger);
+int WorkOffline(const protocol::Request& request, protocol::Channel* channel, const OfflineHost& host);
 
 }  // namespace keyway

@@ -47,7 +47,7 @@ auto CacheField(ReadVersion read_version, Format format) {
 RunningNode::RunningNode(const Config& config, core::CoreConfig core, const PluginSet& plugins,
                          NodeServices* services, LiveConfig* live, const RestartMonitor* restart_monitor)
     : presenter(kProduct),
-      time_keeper(times::ReadTimeFile(config.data_dir), core.tick_ms, services->clock, services->logger),
+      time_keeper(times::ReadTimeFile(config.member_dir()), core.tick_ms, services->clock, services->logger),
       vitals(services->metrics, services->clock),
       maybe_observers(MakeObservers(plugins, *services)),
       node(core::MemberHandle::Create(std::move(core), MakeCoreDeps(config, plugins, services, live),
@@ -100,7 +100,8 @@ core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& 
                                              &plugin_ended,
                                              &services->recorder,
                                              &services->connections,
-                                             &services->is_everyone_admin};
+                                             &services->is_everyone_admin,
+                                             &cluster_version};
   core::CoreDeps deps = CoreDepsOf(plugins, *services);
   deps.measure_store_space = MakeStoreSpaceGauge(config, plugins.PluginOptions());
   deps.make_host = [host](const core::Kernel& kernel) {

@@ -54,14 +54,14 @@ bool ReadStore(const CoreConfig& config, const CoreDeps& deps,
   return is_read;
 }
 
-bool Restore(const CoreConfig& config, const CoreDeps& deps,
+bool Restore(const CoreConfig& config, const CoreDeps& deps, const protocol::Adopt* maybe_adoption,
              const std::function<bool(std::string* item)>& next, RestoredStore* out, std::string* error) {
   Inbox inbox;
   InPlaceExecutor executor(&inbox);
   Self self(config, deps.logger, deps.metrics);
   Engine engine({deps.store_plugin, deps.store}, &executor, config.steps.store_ops_per_call,
                 [](const std::string&) {});
-  StateImport import(&self, &engine, {deps.log_plugin, deps.log});
+  StateImport import(&self, &engine, {deps.log_plugin, deps.log}, maybe_adoption);
   if (!import.Begin(error) || !LoadItems(next, &import, engine.store(), error)) return false;
   *out = {import.members(), import.store_bytes()};
   return true;

@@ -2,9 +2,11 @@
 #include "host/offline/state_import.h"
 
 #include <algorithm>
+#include <ranges>
 #include <span>
 #include <utility>
 
+#include "host/common/channel.h"
 #include "host/common/record_limit.h"
 #include "kernel/base/limits.h"
 #include "kernel/mvcc/record.h"
@@ -42,18 +44,19 @@ int64_t ComputeLeaseTtlMinSeconds(const CoreConfig& config) {
   return (static_cast<int64_t>(config.election_ticks * 3 / 2 * config.tick_ms) + 999) / 1000;
 }
 
-// Returns the `configured` members with the IDs and roles that they had in etcd, or no members if `ids` does not fit.
-Membership KeepEtcdIds(const CoreConfig& config, const Membership& configured, uint64_t cluster_id, Reader* ids) {
+// Returns the `configured` members as they were in etcd, or no members if `etcd` does not fit.
+Membership KeepEtcdMembers(const CoreConfig& config, const Membership& configured, const protocol::Adopt& etcd) {
   Membership members;
-  for (const InitialMember& initial : config.initial_members) {
+  if (etcd.cluster_id == 0 || etcd.members.size() != config.initial_members.size()) return {};
+  for (const auto& [initial, kept] : std::views::zip(config.initial_members, etcd.members)) {
     Member member = *configured.FindByName(initial.name);
-    member.id = ids->Varint();
-    member.is_learner = ids->Varint() != 0;
-    if (cluster_id == 0 || member.id == 0 || members.Find(member.id) != nullptr) return {};
-    if (members.members().empty()) members.BeginAnew(cluster_id, member);
+    member.id = kept.id;
+    member.is_learner = kept.is_learner;
+    if (member.id == 0 || members.Find(member.id) != nullptr) return {};
+    if (members.members().empty()) members.BeginAnew(etcd.cluster_id, member);
     if (!members.RestoreMember(EncodeMember(member))) return {};
   }
-  return ids->ok() && ids->empty() ? members : Membership();
+  return members;
 }
 
 }  // namespace
@@ -75,90 +78,54 @@ bool StateImport::Begin(std::string* error) {
   return Write(error);
 }
 
+template <typename Item>
+bool StateImport::TakeAs(std::string_view bytes) {
+  const std::optional<Item> item = protocol::Decode<Item>(bytes);
+  return item.has_value() && TakeItem(*item);
+}
+
 bool StateImport::Take(std::string_view item, std::string* error) {
-  Reader reader(item);
-  const char kind = static_cast<char>(reader.Byte());
-  bool is_sound = false;
-  switch ((applied_.index == 0) == (kind == 'h') ? kind : '?') {  // The head comes first, and once.
-    case 'h':
-      if (TakeHead(&reader)) return FoundCluster(&reader, error);
-      break;
-    case 'o':
-      is_sound = TakeOrigin(&reader);
-      break;
-    case 'l':
-      is_sound = TakeLease(&reader);
-      break;
-    case 'u':
-      if (!users_.is_enabled && Reader(reader).Bytes() == auth::kRoot && PromisesAuth(self_->config)) {
-        *error = kOpenBackupText;
-        return false;
-      }
-      is_sound = TakeUser(&reader);
-      break;
-    case 'r':
-      is_sound = TakeRole(&reader);
-      break;
-    case 'c':
-      is_sound = TakeRule(&reader);
-      break;
-    case 'k':
-    case 't':
-      is_sound = TakeRecord(&reader, kind == 't');
-      break;
-    case 'm':
-      is_sound = replay_.has_value() && TakeEtcdMember(&reader);
-      break;
-    case 's':
-      is_sound = replay_.has_value() && TakeEtcdStatus(&reader);
-      break;
-    case 'w':
-      if (replay_.has_value()) return TakeEtcdRequest(&reader, error);
-      break;
-    case 'e':
-      return Finish(error);
-    default:
-      break;
+  const bool has_head = applied_.index != 0;
+  if (!has_head && TakeAs<protocol::Head>(item)) return FoundCluster(error);
+  if (has_head && IsEnd(item)) return Finish(error);
+  if (has_head && (TakeAs<protocol::Record>(item) || TakeAs<protocol::Origin>(item) || TakeAs<protocol::Lease>(item) || TakeAs<protocol::User>(item) ||
+                   TakeAs<protocol::Role>(item) || TakeAs<protocol::Rule>(item))) {
+    return true;
   }
-  if (!size_error_.empty()) {
-    *error = size_error_;
-    return false;
-  }
-  if (!is_sound || !reader.ok()) {
-    *error = std::string("the backup has an invalid item of kind '") + kind + "' after revision " +
-             std::to_string(last_.main);
-    return false;
-  }
-  return true;
+  *error = !refusal_.empty() ? refusal_
+                             : "the backup has an invalid item of kind '" + std::string(item.substr(0, 1)) +
+                                   "' after revision " + std::to_string(last_.main);
+  return false;
 }
 
 bool StateImport::CheckSize(std::string_view subject, std::string_view name, size_t bytes) {
   // An earlier release may have imported such an item, and its backups must still restore. Only they name a cluster version.
   if (!replay_.has_value() && !origin_.has_value() && cluster_version_ > kClusterVersionOldest) return true;
   const absl::Status status = CheckImportedSize(subject, name, bytes);
-  if (!status.ok()) size_error_ = std::string(status.message());
+  if (!status.ok()) refusal_ = std::string(status.message());
   return status.ok();
 }
 
-bool StateImport::TakeHead(Reader* reader) {
-  name_ = reader->Bytes();
-  applied_.revision = static_cast<int64_t>(reader->Varint());
-  applied_.compact_revision = static_cast<int64_t>(reader->Varint());
+bool StateImport::TakeItem(const protocol::Head& head) {
+  name_ = head.name;
+  applied_.revision = head.revision;
+  applied_.compact_revision = head.compact_revision;
   // What it removes may be there.
   applied_.compacted = applied_.compact_revision == 0;
-  users_.is_enabled = reader->Varint() != 0;
-  users_.revision = std::max<uint64_t>(reader->Varint(), 1);
-  cluster_version_ = reader->empty() ? kClusterVersionOldest : reader->Varint();
-  fork_revision_ = reader->empty() ? applied_.revision : static_cast<int64_t>(reader->Varint());
+  users_.is_enabled = head.is_auth_enabled;
+  users_.revision = std::max<uint64_t>(head.auth_revision, 1);
+  // An adoption keeps etcd's IDs, so both releases that can meet in it must begin at the same version.
+  cluster_version_ = maybe_adoption_ != nullptr ? kClusterVersionFloor : head.cluster_version;
+  fork_revision_ = head.backup_revision;
   // Beyond that there would soon be no other revision.
   constexpr int64_t kRevisionMax = int64_t{1} << 62;
-  return reader->ok() && applied_.revision >= 1 && applied_.revision <= kRevisionMax &&
+  return applied_.revision >= 1 && applied_.revision <= kRevisionMax &&
          applied_.compact_revision >= 0 && applied_.compact_revision <= applied_.revision &&
          fork_revision_ >= 1 && fork_revision_ <= applied_.revision;
 }
 
 // Who this member is, from now on.
-bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
+bool StateImport::FoundCluster(std::string* error) {
   const CoreConfig& config = self_->config;
   if (cluster_version_ > self_->supported_version) {
     *error = ExplainTooNew("the backup", cluster_version_, self_->supported_version);
@@ -172,11 +139,10 @@ bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
   if (is_named && !incarnations.empty())
     members_ = PlanMembership(config, incarnations).value_or(Membership());
   applied_.term = kTerm;
-  if (is_named && !adopted_ids->empty()) {
-    const uint64_t cluster_id = adopted_ids->Varint();
+  if (is_named && maybe_adoption_ != nullptr) {
     // Clients such as Patroni reject a term that goes back under the same cluster ID.
-    applied_.term = std::max(adopted_ids->Varint(), kTerm);
-    members_ = KeepEtcdIds(config, members_, cluster_id, adopted_ids);
+    applied_.term = std::max(maybe_adoption_->term, kTerm);
+    members_ = KeepEtcdMembers(config, members_, *maybe_adoption_);
     replay_.emplace(ComputeLeaseTtlMinSeconds(config));
   }
   members_.RaiseVersion(static_cast<uint32_t>(cluster_version_));
@@ -194,57 +160,45 @@ bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
   return true;
 }
 
-bool StateImport::TakeOrigin(Reader* reader) {
-  std::vector<uint64_t>& ids = origin_.emplace();
-  for (uint64_t left = reader->Varint(); left != 0 && reader->ok(); --left) ids.push_back(reader->Varint());
-  return std::ranges::is_sorted(ids);
-}
+bool StateImport::TakeItem(const protocol::Origin& origin) { return std::ranges::is_sorted(origin_.emplace(origin.ids)); }
 
-bool StateImport::TakeLease(Reader* reader) {
-  const uint64_t id = reader->Varint(), ttl_s = reader->Varint(), left_s = reader->Varint();
+bool StateImport::TakeItem(const protocol::Lease& lease) {
   std::string value;
-  PutVarint(&value, ttl_s);
-  if (left_s != 0) PutVarint(&value, left_s);
-  Put(kTableLeases, id, value);
-  return reader->ok() && id != 0 && ttl_s <= kLeaseTtlMaxSeconds && left_s <= ttl_s;
+  PutVarint(&value, lease.ttl_s);
+  if (lease.remaining_s != 0) PutVarint(&value, lease.remaining_s);
+  Put(kTableLeases, lease.id, value);
+  return lease.id != 0 && lease.ttl_s <= kLeaseTtlMaxSeconds && lease.remaining_s <= lease.ttl_s;
 }
 
-bool StateImport::TakeUser(Reader* reader) {
-  const std::string name(reader->Bytes());
+bool StateImport::TakeItem(const protocol::User& item) {
+  if (!users_.is_enabled && item.name == auth::kRoot && PromisesAuth(self_->config)) {
+    refusal_ = kOpenBackupText;
+    return false;
+  }
   auth::User user;
-  user.secret = reader->Bytes();
-  user.no_password = reader->Varint() != 0;
+  user.secret = item.secret;
+  user.no_password = item.has_no_password;
   user.since = users_.revision;
-  for (uint64_t left = reader->Varint(); left != 0 && reader->ok(); --left) {
-    user.roles.emplace_back(reader->Bytes());
-  }
+  user.roles = item.roles;
   std::sort(user.roles.begin(), user.roles.end());
-  const std::string value = auth::Encode(name, user);
+  const std::string value = auth::Encode(item.name, user);
   Put(kTableUsers, ++users_.last_id, value);
-  return reader->ok() && !name.empty() && CheckSize("user", name, value.size());
+  return !item.name.empty() && CheckSize("user", item.name, value.size());
 }
 
-bool StateImport::TakeRole(Reader* reader) {
-  const std::string name(reader->Bytes());
+bool StateImport::TakeItem(const protocol::Role& item) {
   auth::Role role;
-  for (uint64_t left = reader->Varint(); left != 0 && reader->ok(); --left) {
-    auth::Permission& permission = role.permissions.emplace_back();
-    permission.kind = static_cast<uint32_t>(reader->Varint());
-    permission.key = reader->Bytes();
-    permission.end = reader->Bytes();
-  }
+  for (const auto& [kind, key, end] : item.permissions) role.permissions.push_back({kind, key, end});
   std::stable_sort(role.permissions.begin(), role.permissions.end(),
                    [](const auto& a, const auto& b) { return a.key < b.key; });
-  const std::string value = auth::Encode(name, role);
+  const std::string value = auth::Encode(item.name, role);
   Put(kTableUsers, ++users_.last_id, value);
-  return reader->ok() && !name.empty() && CheckSize("role", name, value.size());
+  return !item.name.empty() && CheckSize("role", item.name, value.size());
 }
 
-bool StateImport::TakeRule(Reader* reader) {
-  const kw_rule rule = {.kind = static_cast<uint32_t>(reader->Varint()),
-                        .name = ToSlice(reader->Bytes()),
-                        .value = ToSlice(reader->Bytes())};
-  if (!reader->ok() || !IsValidRule(rule) || !members_.HasPassed(ReplayGate::kClusterSettings)) return false;
+bool StateImport::TakeItem(const protocol::Rule& item) {
+  const kw_rule rule = {.kind = item.kind, .name = ToSlice(item.name), .value = ToSlice(item.value)};
+  if (!IsValidRule(rule) || !members_.HasPassed(ReplayGate::kClusterSettings)) return false;
   if (rules_.Find(rule).has_value() || !rules_.Set(rule).ok()) return false;
   if (rule.kind == KW_RULE_HISTORY && ToView(rule.name) == kHistoryRuleName) {
     parent_ = DecodeHistory(ToView(rule.value));
@@ -260,12 +214,11 @@ void StateImport::PutRule(const kw_rule& rule) {
   batch_.Put(kTableRules, key, SharedBytes::Copy(value));
 }
 
-bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {
+bool StateImport::TakeItem(const protocol::Record& item) {
+  const auto& [main, sub, is_tombstone, bytes] = item;
   mvcc::Revision revision;
-  revision.main = static_cast<int64_t>(reader->Varint());
-  const uint64_t sub = reader->Varint();
+  revision.main = main;
   revision.sub = static_cast<int32_t>(sub);
-  const std::string_view bytes = reader->Bytes();
   mvcc::RecordFields fields;
   if (is_tombstone) {
     fields.key = bytes;
@@ -274,7 +227,7 @@ bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {
     return false;
   }
   const bool is_next = sub <= INT32_MAX && revision > last_ && revision.main <= applied_.revision;
-  if (!reader->ok() || !is_next || fields.key.empty() || fields.mod_revision != revision.main) return false;
+  if (!is_next || fields.key.empty() || fields.mod_revision != revision.main) return false;
   const SharedBytes record = mvcc::EncodeSealed(fields);
   if (!CheckSize("key", fields.key, record.size())) return false;
   revision.crc32c = mvcc::SealedChecksum(record);
@@ -286,37 +239,32 @@ bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {
   return true;
 }
 
-// Clients discover the members by these attributes, also while a member is down.
-bool StateImport::TakeEtcdMember(Reader* reader) {
-  const Member* const known = members_.Find(reader->Varint());
-  if (known == nullptr) return false;
-  Member member = *known;
-  if (reader->Varint() == 0) member.name.clear();
-  for (uint64_t left = reader->Varint(); left != 0 && reader->ok(); --left)
-    member.client_urls.emplace_back(reader->Bytes());
-  if (!NormalizeUrls(&member.client_urls).ok()) member.client_urls.clear();  // As when the member publishes them.
-  return members_.RestoreMember(EncodeMember(member));
-}
-
-bool StateImport::TakeEtcdStatus(Reader* reader) {
-  replay_->SetMinorVersion(reader->Varint());
-  for (uint64_t left = reader->Varint(); left != 0 && reader->ok(); --left) replay_->RaiseNoSpace(reader->Varint());
-  return true;
-}
-
-bool StateImport::TakeEtcdRequest(Reader* reader, std::string* error) {
-  if (!std::exchange(has_requests_, true)) KW_CHECK(replay_->RestoreUserItem(0, auth::Encode(users_)));
-  const uint64_t index = reader->Varint();
-  const absl::Status status = replay_->Add(reader->Bytes());
-  if (status.ok()) return true;
-  if (absl::IsOutOfRange(status)) {
-    *error = std::string(status.message());
+// It needs all users and records.
+bool StateImport::ReplayEtcdLog(std::string* error) {
+  // Clients discover the members by these attributes, also while a member is down.
+  for (const protocol::EtcdMember& kept : maybe_adoption_->members) {
+    Member member = *members_.Find(kept.id);
+    if (!kept.has_started) member.name.clear();
+    member.client_urls = kept.client_urls;
+    if (!NormalizeUrls(&member.client_urls).ok()) member.client_urls.clear();  // As when the member publishes them.
+    if (members_.RestoreMember(EncodeMember(member))) continue;
+    *error = "etcd's member " + HexId(kept.id) + " has an invalid name or URL";
     return false;
   }
-  *error = "entry " + std::to_string(index) + " of etcd's WAL is " + std::string(status.message()) +
-           ", and Keyway cannot apply it. Start etcd on all members, wait until it is healthy, stop it with "
-           "SIGTERM, and start Keyway again";
-  return false;
+  replay_->SetMinorVersion(maybe_adoption_->minor_version);
+  for (const uint64_t id : maybe_adoption_->full_members) replay_->RaiseNoSpace(id);
+  KW_CHECK(replay_->RestoreUserItem(0, auth::Encode(users_)));
+  for (const auto& [index, request] : maybe_adoption_->entries) {
+    const absl::Status status = replay_->Add(request);
+    if (status.ok()) continue;
+    *error = std::string(status.message());
+    if (absl::IsOutOfRange(status)) return false;
+    *error = "entry " + std::to_string(index) + " of etcd's WAL is " + *error +
+             ", and Keyway cannot apply it. Start etcd on all members, wait until it is healthy, stop it with "
+             "SIGTERM, and start Keyway again";
+    return false;
+  }
+  return true;
 }
 
 void StateImport::Put(Table table, uint64_t id, std::string_view value) {
@@ -329,6 +277,7 @@ void StateImport::Put(Table table, uint64_t id, std::string_view value) {
 }
 
 bool StateImport::Finish(std::string* error) {
+  if (replay_.has_value() && !ReplayEtcdLog(error)) return false;
   // A leader gives them a key for their tokens: OwnProposals::GiveTokenKey().
   if (users_.last_id != 0) Put(kTableUsers, 0, auth::Encode(users_));
   if (members_.HasPassed(ReplayGate::kHistoryRecord)) {

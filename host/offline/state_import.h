@@ -3,25 +3,7 @@
 // StateImport: a new data directory out of a backup. Members that are given the same one, and the same [cluster],
 // hold the same afterwards and are one new cluster. [control]
 //
-// The backup comes as items, each a byte for its kind, then varints and length-prefixed bytes:
-//
-//   h head       its name | revision | compacted revision | 1 if users are enabled | revision of the users |
-//                cluster version, if the backup has one | revision before a bump, if the sender knows it |
-//                for an adopted etcd: its cluster ID | its Raft term, and for each configured member: its ID |
-//                1 if it is a learner
-//   o origin     count of IDs, each. Only a copy of prefixes has it: see keyway/prefix_copy_origin.h
-//   l lease      id | granted ttl in seconds | what is left of it, 0: all
-//   u user       name | secret | 1 if it has no password | count of roles, each
-//   r role       name | count of permissions, each: kind | key | end
-//   c rule       kind | name | value
-//   k version    revision | sub | mvccpb.KeyValue
-//   t tombstone  revision | sub | key
-//   m member     ID | 1 if it has ever started | count of client URLs, each
-//   s status     etcd's minor version | count of members with a NOSPACE alarm, each
-//   w request    index in etcd's WAL | InternalRaftRequest. Only an adopted etcd has these three kinds, after its records
-//   e end
-//
-// The head comes first, versions and tombstones ascend. The cluster's id comes from the backup's name, too: who was
+// The backup comes as the items of host/common/protocol.h. The cluster's id comes from the backup's name, too: who was
 // restored from another one, or began empty, is a stranger.
 //
 // The first batch has a mark, the last one takes it away and says up to where the store counts: who starts upon a part
@@ -35,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "host/common/protocol.h"
 #include "host/offline/etcd_replay.h"
 #include "host/offline/imported_index.h"
 #include "kernel/auth/coding.h"
@@ -53,14 +36,14 @@ namespace keyway::core {
 class StateImport {
  public:
   // All outlive this.
-  StateImport(Self* self, Engine* engine, const LogPlugin& log)
-      : self_(self), engine_(engine), log_(self, engine, log) {}
+  StateImport(Self* self, Engine* engine, const LogPlugin& log, const protocol::Adopt* maybe_adoption = nullptr)
+      : self_(self), engine_(engine), maybe_adoption_(maybe_adoption), log_(self, engine, log) {}
 
   // Each false with a reason. The first refuses a directory that holds anything.
   [[nodiscard]] bool Begin(std::string* error);
   [[nodiscard]] bool Take(std::string_view item, std::string* error);
   // Only the last item writes. The caller of Take() bounds the memory by writing the batch itself, before that item.
-  static bool IsEnd(std::string_view item) { return item.starts_with('e'); }
+  static bool IsEnd(std::string_view item) { return item.starts_with(protocol::End::kKind); }
   size_t batch_bytes() const { return batch_.bytes(); }
   StoreBatch TakeBatch() { return std::exchange(batch_, {}); }
   bool is_done() const { return is_done_; }
@@ -69,26 +52,27 @@ class StateImport {
   uint64_t store_bytes() const { return store_bytes_; }
 
  private:
-  bool TakeHead(Reader* reader);
+  template <typename Item>
+  bool TakeAs(std::string_view bytes);
+  bool TakeItem(const protocol::Head& head);
+  bool TakeItem(const protocol::Origin& origin);
+  bool TakeItem(const protocol::Lease& lease);
+  bool TakeItem(const protocol::User& item);
+  bool TakeItem(const protocol::Role& item);
+  bool TakeItem(const protocol::Rule& item);
+  bool TakeItem(const protocol::Record& item);
   bool CheckSize(std::string_view subject, std::string_view name, size_t bytes);
-  bool TakeOrigin(Reader* reader);
-  bool TakeLease(Reader* reader);
-  bool TakeUser(Reader* reader);
-  bool TakeRole(Reader* reader);
-  bool TakeRule(Reader* reader);
   void PutRule(const kw_rule& rule);
-  bool TakeRecord(Reader* reader, bool is_tombstone);
-  bool TakeEtcdMember(Reader* reader);
-  bool TakeEtcdStatus(Reader* reader);
-  bool TakeEtcdRequest(Reader* reader, std::string* error);
+  bool ReplayEtcdLog(std::string* error);
   bool WriteLog(std::string* error);
   void Put(Table table, uint64_t id, std::string_view value);
-  bool FoundCluster(Reader* adopted_ids, std::string* error);
+  bool FoundCluster(std::string* error);
   bool Finish(std::string* error);
   bool Write(std::string* error);
 
   Self* const self_;
   Engine* const engine_;
+  const protocol::Adopt* const maybe_adoption_;
   LogRecovery log_;
 
   std::string name_;  // Of the backup.
@@ -106,9 +90,8 @@ class StateImport {
   StoreBatch batch_;
   std::optional<EtcdReplay> replay_;  // It exists only for an adopted etcd.
   std::optional<ImportedIndex> index_;  // It exists from the head on.
-  std::string size_error_;            // Why an item that is well-formed was refused.
+  std::string refusal_;               // Why an item that is well-formed was refused.
   uint64_t store_bytes_ = 0;
-  bool has_requests_ = false;
   bool is_done_ = false;
 };
 

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include "host/common/channel.h"
 #include "host/common/record_limit.h"
 #include "host/offline/bulk_load.h"
 #include "kernel/replica/recovery.h"
@@ -12,20 +13,11 @@
 namespace keyway::core {
 namespace {
 
-std::string Item(char kind, std::initializer_list<uint64_t> numbers, std::string_view bytes = {}) {
-  std::string item(1, kind);
-  for (const uint64_t number : numbers) PutVarint(&item, number);
-  if (!bytes.empty()) PutBytes(&item, bytes);
-  return item;
-}
+using protocol::Encode;
 
-std::string Head(std::string_view name, int64_t revision, int64_t compact_revision) {
-  std::string item = "h";
-  PutBytes(&item, name);
-  for (const int64_t number : {revision, compact_revision, int64_t{1}, int64_t{9}}) {
-    PutVarint(&item, static_cast<uint64_t>(number));
-  }
-  return item;
+std::string Head(std::string name, int64_t revision, int64_t compact_revision,
+                 uint64_t cluster_version = kClusterVersionOldest) {
+  return Encode(protocol::Head{std::move(name), revision, compact_revision, true, 9, cluster_version, revision});
 }
 
 std::string Version(std::string_view key, int64_t revision, uint64_t sub = 0) {
@@ -35,21 +27,14 @@ std::string Version(std::string_view key, int64_t revision, uint64_t sub = 0) {
                                                  .mod_revision = revision,
                                                  .version = 1,
                                                  .lease = 7});
-  return Item('k', {static_cast<uint64_t>(revision), sub}, record.view());
+  return Encode(protocol::Record{revision, sub, false, record.view()});
 }
 
-std::string Root() {
-  std::string item = "u";
-  PutBytes(&item, "root");
-  PutBytes(&item, "$2a$");
-  for (const char count : {0, 1}) item.push_back(count);
-  PutBytes(&item, "root");
-  return item;
-}
+std::string Root() { return Encode(protocol::User{"root", "$2a$", false, {"root"}}); }
 
-std::vector<std::string> Backup(std::string_view name = "b") {
-  return {Head(name, 9, 4),   Item('l', {7, 60, 20}), Root(), Version("a", 3), Version("b", 5),
-          Version("c", 5, 1), Item('t', {6, 0}, "a"), "e"};
+std::vector<std::string> Backup(const std::string& name = "b") {
+  return {Head(name, 9, 4),   Encode(protocol::Lease{7, 60, 20}), Root(), Version("a", 3), Version("b", 5),
+          Version("c", 5, 1), Encode(protocol::Record{6, 0, true, "a"}), "e"};
 }
 
 class StateImportTest : public testing::Test {
@@ -64,8 +49,9 @@ class StateImportTest : public testing::Test {
     return member;
   }
   // Returns why it was refused; empty: it was not.
-  static std::string Import(TestMember* member, const std::vector<std::string>& items) {
-    StateImport import(&member->self, &member->engine, member->log.plugin());
+  static std::string Import(TestMember* member, const std::vector<std::string>& items,
+                            const protocol::Adopt* maybe_adoption = nullptr) {
+    StateImport import(&member->self, &member->engine, member->log.plugin(), maybe_adoption);
     std::string error;
     if (!import.Begin(&error)) return error;
     for (const std::string& item : items) {
@@ -107,10 +93,9 @@ TEST_F(StateImportTest, AllMembersBeginWithTheSame) {
 }
 
 TEST_F(StateImportTest, AllMembersRecordTheSameForkOfTheBackupsHistory) {
-  std::string head = Head("b", 1009, 1009);
-  for (const uint64_t number : {uint64_t{std::to_underlying(ReplayGate::kHistoryRecord)}, uint64_t{9}}) PutVarint(&head, number);
-  std::string rule = Item('c', {KW_RULE_HISTORY}, kHistoryRuleName);
-  PutBytes(&rule, EncodeHistory({{.id = 7, .kind = ForkKind::kBootstrap}}));
+  const std::string head = Encode(protocol::Head{"b", 1009, 1009, true, 9, std::to_underlying(ReplayGate::kHistoryRecord), 9});
+  const std::string rule =
+      Encode(protocol::Rule{KW_RULE_HISTORY, kHistoryRuleName, EncodeHistory({{.id = 7, .kind = ForkKind::kBootstrap}})});
   const std::unique_ptr<TestMember> members[] = {New("a"), New("b")};
   for (const auto& member : members) {
     Recovered found;
@@ -128,15 +113,15 @@ TEST_F(StateImportTest, AllMembersRecordTheSameForkOfTheBackupsHistory) {
 }
 
 TEST_F(StateImportTest, AnAdoptedEtcdKeepsItsTermAndItsRequestsAreCommittedEntries) {
-  std::string head = Head("b", 9, 4);
-  // The cluster version, the revision, etcd's cluster ID and term, and two voters.
-  for (const uint64_t number : std::initializer_list<uint64_t>{kClusterVersionNewest, 9, 77, 12, 1, 0, 2, 0})
-    PutVarint(&head, number);
-  const std::string compaction = "\x3a\x02\x08\x05";
+  const std::string head = Head("b", 9, 4);
+  protocol::Adopt etcd = {.cluster_id = 77,
+                          .term = 12,
+                          .members = {{.id = 1, .has_started = true}, {.id = 2, .client_urls = {"http://b:2"}}},
+                          .entries = {{31, "\x3a\x02\x08\x05"}}};  // A compaction.
   const std::unique_ptr<TestMember> member = New("a");
   Recovered found;
 
-  ASSERT_EQ(Import(member.get(), {head, Root(), Item('m', {2, 0, 1}, "http://b:2"), Item('w', {31}, compaction), "e"}), "");
+  ASSERT_EQ(Import(member.get(), {head, Root(), "e"}, &etcd), "");
   ASSERT_EQ(Start(member.get(), &found), "");
 
   EXPECT_EQ(member->self.identity.cluster_id, 77U);
@@ -146,8 +131,8 @@ TEST_F(StateImportTest, AnAdoptedEtcdKeepsItsTermAndItsRequestsAreCommittedEntri
   ASSERT_EQ(found.log.entries.size(), 1U);
   EXPECT_EQ(found.log.hard_state.commit, found.log.entries[0].index);
   EXPECT_EQ(ReadHistory(member->state, 0).front().kind, ForkKind::kRestore);
-  EXPECT_TRUE(Import(New("a").get(), {head, Item('w', {31}, "\x7a\x01x")}).starts_with("entry 31 of etcd's WAL is"));
-  EXPECT_NE(Import(New("a").get(), {Head("b", 9, 4), Item('w', {31}, compaction), "e"}), "");
+  etcd.entries[0].second = "\x7a\x01x";
+  EXPECT_TRUE(Import(New("a").get(), {head, "e"}, &etcd).starts_with("entry 31 of etcd's WAL is"));
 }
 
 TEST_F(StateImportTest, AnItemThatASnapshotCannotCarryIsRefusedByName) {
@@ -158,13 +143,13 @@ TEST_F(StateImportTest, AnItemThatASnapshotCannotCarryIsRefusedByName) {
                                                    .create_revision = revision,
                                                    .mod_revision = revision,
                                                    .version = 1});
-    return Item('k', {static_cast<uint64_t>(revision), 0}, record.view());
+    return Encode(protocol::Record{revision, 0, false, record.view()});
   };
   const auto import = [](const std::string& item) { return Import(New("a").get(), {Head("b", 9, 0), item, "e"}); };
   constexpr size_t kOtherFieldsBytes = 14;
   EXPECT_TRUE(import(make_record("\n", 3, large.size() - kOtherFieldsBytes + 1)).starts_with("the key \"\\n\" takes"));
-  EXPECT_TRUE(import(Item('r', {}, "wide") + Item(1, {0}, large) + '\0').starts_with("the role \"wide\" takes"));
-  const std::string keyway_head = Head("b", 9, 0) + static_cast<char>(kClusterVersionOldest + 1);
+  EXPECT_TRUE(import(Encode(protocol::Role{"wide", {{0, large, ""}}})).starts_with("the role \"wide\" takes"));
+  const std::string keyway_head = Head("b", 9, 0, kClusterVersionOldest + 1);
   EXPECT_EQ(Import(New("a").get(), {keyway_head, make_record("a", 3, large.size()), "e"}), "");
 
   // The largest record follows a chunk that is almost full.
@@ -278,12 +263,12 @@ class ImportedIndexTest : public StateImportTest {
     config.steps.index_segment_bytes = 128;
     auto member = std::make_unique<TestMember>(0, config);
     // The revision was bumped beyond the last record.
-    std::vector<std::string> items = {Head("b", kLastRevision + 50, compact_revision), Item('l', {7, 60, 20})};
+    std::vector<std::string> items = {Head("b", kLastRevision + 50, compact_revision), Encode(protocol::Lease{7, 60, 20})};
     PutVarint(&items.front(), cluster_version);
     for (int64_t revision = 2; revision <= kLastRevision; ++revision) {
       items.push_back(Version("key" + std::to_string(revision * 7 % 3000), revision));
       if (revision % 5 != 0) continue;
-      items.push_back(Item('t', {static_cast<uint64_t>(revision), 1}, "key" + std::to_string((revision - 1) * 7 % 3000)));
+      items.push_back(Encode(protocol::Record{revision, 1, true, "key" + std::to_string((revision - 1) * 7 % 3000)}));
     }
     items.emplace_back("e");
     EXPECT_EQ(Import(member.get(), items), "");
@@ -335,8 +320,8 @@ TEST_F(StateImportTest, RefusesWhatTheStateCouldNotHold) {
            {Head("b", 3, 4)},                         // Compacted beyond its end.
            {head, Version("a", 10)},                  // Beyond its end.
            {head, Version("a", 3), Version("b", 3)},  // The same revision twice.
-           {head, Item('k', {3, 0}, "no record")},
-           {head, Item('t', {3, 0})},
+           {head, Encode(protocol::Record{3, 0, false, "no record"})},
+           {head, Encode(protocol::Record{3, 0, true, ""})},
            {head, "?"}}) {
     EXPECT_NE(Import(New("a").get(), items), "") << items.back();
   }

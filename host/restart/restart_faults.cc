@@ -17,7 +17,6 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "host/common/installation.h"
-#include "host/common/restart_check.h"
 #include "host/config/deployment.h"
 #include "host/data/directory_files.h"
 #include "host/data/master_keys.h"
@@ -28,6 +27,7 @@
 #include "kernel/base/bytes.h"
 #include "kernel/base/sha256.h"
 #include "layout/disk_files.h"
+#include "process/scratch_file.h"
 
 namespace keyway {
 namespace {
@@ -94,7 +94,6 @@ void CheckDataPlugins(const Config& config, const PluginSet& plugins, const Rest
 // The running member occupies its own ports, so a new URL with one of those is tested only for its address.
 void CheckNewListeners(const Config& config, const PluginSet& plugins, const RestartCheckRequest& request,
                        std::vector<ConfigError>* errors) {
-  if (request.listen_urls.empty()) return;  // The member runs a release that does not list them.
   for (const std::string& url : ListListenUrls(config, plugins)) {
     const size_t colon = url.rfind(':');
     if (colon == std::string::npos || std::ranges::count(request.listen_urls, url) != 0) continue;
@@ -128,24 +127,6 @@ std::vector<std::string> ListListenUrls(const Config& config, const PluginSet& p
   return urls;
 }
 
-std::optional<RestartCheckRequest> RestartCheckRequest::ReadFromEnvironment() {
-  std::optional<std::vector<std::string>> words = ReadQuotedWords(kRestartCheckVariable);
-  if (!words) return std::nullopt;
-  constexpr size_t kFixedWords = 7;  // The listen URLs follow them.
-  words->resize(std::max(words->size(), kFixedWords));
-  return RestartCheckRequest{words->at(0),           words->at(1) == "pipe",
-                             words->at(2) == "root", words->at(3),
-                             words->at(4),           words->at(5),
-                             words->at(6),           {words->begin() + kFixedWords, words->end()}};
-}
-
-std::string RestartCheckRequest::FormatVariable() const {
-  return std::string(kRestartCheckVariable) + "=" +
-         JoinQuotedWords({key_digest, has_key_from_pipe ? "pipe" : "", has_left_root ? "root" : "", store_dir,
-                          log_dir, store_plugin, log_plugin}) +
-         JoinQuotedWords(listen_urls);
-}
-
 std::string DigestCurrentKey(const kw_keys& keys) {
   return keys.key_count == 0 || (keys.flags & KW_KEYS_DECRYPT) != 0 ? "" : DigestKey(keys.keys[0]);
 }
@@ -161,7 +142,8 @@ std::string FindMasterKeyFault(const Config& config, const RestartCheckRequest& 
   }
   const std::string& path = config.encryption->key_file;
   std::error_code ignored;
-  if (request.has_key_from_pipe || IsDescriptorPath(path) || std::filesystem::is_other(path, ignored))
+  if (request.has_key_from_pipe || process::IsDescriptorPath(path) ||
+      std::filesystem::is_other(path, ignored))
     return "";
   if (request.has_left_root && IsAccessDenied(path)) return "";
   KeySource source;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The last step of a restart check (host/common/restart_check.h). It runs in the new process, after the steps that a start
+// The last step of a restart check (restart_probe.h). It runs in the new process, after the steps that a start
 // shares with it.
 #pragma once
 
@@ -9,27 +9,17 @@
 #include <string>
 #include <vector>
 
+#include "host/common/protocol.h"
 #include "host/config/config.h"
 #include "host/plugins/plugin_set.h"
 #include "keyway/keys.h"
 
 namespace keyway {
 
-// What the running member knows about its own start.
-struct RestartCheckRequest {
-  // Returns nothing unless this process is a restart check.
-  static std::optional<RestartCheckRequest> ReadFromEnvironment();
-  // Returns NAME=VALUE.
-  [[nodiscard]] std::string FormatVariable() const;
+using RestartCheckRequest = protocol::RestartCheck;
 
-  std::string key_digest;  // Identifies the master key of the data. It is empty for data in clear text.
-  bool has_key_from_pipe = false;  // The key cannot be read a second time.
-  bool has_left_root = false;  // The next start is root's too, so it can read files that this process cannot.
-  // The absolute paths of the directories in use. Each is empty if it need not outlast a restart.
-  std::string store_dir, log_dir;
-  std::string store_plugin, log_plugin;  // The IDs of the plugins that have written those directories.
-  std::vector<std::string> listen_urls;
-};
+// The exit code of a restart check that cannot get the master key of the data. Other faults have the codes of a start.
+inline constexpr int kRestartCheckKeyLostCode = 6;
 
 // Returns the ID of the plugin in the section `kind`.
 std::string FindPluginId(const Config& config, const PluginSet& plugins, const std::string& kind);

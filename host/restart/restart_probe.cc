@@ -12,6 +12,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
+#include <format>
 #include <system_error>
 #include <thread>
 #include <utility>
@@ -19,10 +20,9 @@
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_replace.h"
+#include "absl/strings/str_split.h"
 #include "host/common/generated_config.h"
 #include "host/common/installation.h"
-#include "host/common/restart_check.h"
 #include "host/plugins/dist_lock.h"
 #include "host/start/path_options.h"
 #include "host/system/exit_codes.h"
@@ -34,12 +34,19 @@
 #include "process/scratch_file.h"
 
 namespace keyway {
+
+struct CheckRun {
+  std::string program;
+  int spawn_error = 0;
+  std::optional<int> status;  // The wait status, if the program has ended by itself.
+  std::string output, errors;
+};
+
 namespace {
 
 constexpr std::chrono::seconds kRestartCheckTimeout{60};
 constexpr std::chrono::milliseconds kRestartCheckPoll{50};
 constexpr size_t kRestartReasonBytesMax = 1000;
-constexpr char kStandardInputPath[] = "/proc/self/fd/0";
 
 RestartSchedule::FileStamp StampFile(const std::string& path) {
   struct stat status = {};
@@ -50,14 +57,7 @@ RestartSchedule::FileStamp StampFile(const std::string& path) {
 
 bool CanBeReread(const std::string& path) {
   std::error_code ignored;
-  return !IsDescriptorPath(path) && std::filesystem::is_regular_file(path, ignored);
-}
-
-// The variable is removed, because the launcher's arguments may hold secrets that a key command must not inherit.
-std::optional<std::vector<std::string>> TakeQuotedWords(const char* variable) {
-  std::optional<std::vector<std::string>> words = ReadQuotedWords(variable);
-  ::unsetenv(variable);
-  return words;
+  return !process::IsDescriptorPath(path) && std::filesystem::is_regular_file(path, ignored);
 }
 
 // Returns the wait status, or nothing if the child had to be killed or its status is lost.
@@ -74,30 +74,42 @@ std::optional<int> WaitForCheck(pid_t child) {
   return std::nullopt;
 }
 
-std::string ReadCheckOutput(int file, size_t bytes_max) {
-  std::string text(bytes_max, '\0');
+std::string ReadCheckOutput(int file) {
+  std::string text(static_cast<size_t>(std::max<off_t>(::lseek(file, 0, SEEK_END), 0)), '\0');
   text.resize(static_cast<size_t>(std::max<ssize_t>(::pread(file, text.data(), text.size(), 0), 0)));
   return text;
+}
+
+// Runs `program` as `name`, with `message` as its standard input.
+CheckRun RunCheck(const std::string& program, const std::string& name, std::string_view flag,
+                  const std::string& message) {
+  CheckRun run = {.program = program};
+  const int input_file = protocol::WriteMessageFile(message).value_or(-1),
+            error_file = process::CreateScratchFile("errors"),
+            output_file = process::CreateScratchFile("options");
+  const absl::Cleanup close_files = [=] {
+    for (const int file : {input_file, error_file, output_file}) ::close(file);
+  };
+  if (input_file < 0 || error_file < 0 || output_file < 0) return run;
+  const SpawnOptions spawn = {.program = program,
+                              .input = input_file,
+                              .output = output_file,
+                              .errors = error_file,
+                              .leads_process_group = true,
+                              .blocked_signals = MakeEmptySignalSet()};
+  pid_t child = 0;
+  run.spawn_error = SpawnProcess({name, std::format("{}0", flag)}, spawn, &child);
+  if (run.spawn_error == 0) run.status = WaitForCheck(child);
+  run.output = ReadCheckOutput(output_file);
+  run.errors = ReadCheckOutput(error_file);
+  // A program of another release rejects the flag, and so tells nothing about the next start.
+  if (run.errors.contains(flag.substr(1, flag.size() - 2))) run.status.reset();
+  return run;
 }
 
 RestartFault MakeFault(std::string reason, bool is_master_key_lost) {
   return {std::move(reason),
           is_master_key_lost ? RestartFault::Cause::kMasterKey : RestartFault::Cause::kConfiguration};
-}
-
-std::optional<RestartFault> JudgeCheck(int status, const std::string& program, const std::string& errors) {
-  if (WIFSIGNALED(status)) {
-    const int number = WTERMSIG(status);
-    // Other signals come from outside, such as from a service manager that stops all of the member's processes.
-    if (number != SIGSEGV && number != SIGBUS && number != SIGABRT && number != SIGILL) return std::nullopt;
-    return RestartFault{program + " crashes with signal " + std::to_string(number) +
-                        " while it loads its plugins"};
-  }
-  const int code = WEXITSTATUS(status);
-  if (code == kExitOk) return RestartFault{};
-  if (code == kExitNoMemory) return std::nullopt;
-  return MakeFault(errors.empty() ? program + " exits with status " + std::to_string(code) : errors,
-                   code == kRestartCheckKeyLostCode);
 }
 
 }  // namespace
@@ -110,10 +122,12 @@ RestartProbe::RestartProbe(const DaemonOptions& options, const Config& config, s
       config_stamp_(StampFile(config.file)),
       is_config_reread_(CanBeReread(config.file) && !IsGeneratedConfig(config_text_)),
       launcher_(layout::FindProgram("keyway-etcd")),
-      launcher_arguments_(TakeQuotedWords(kLauncherArgumentsVariable)),
-      launcher_inputs_(TakeQuotedWords(kLauncherInputsVariable).value_or(std::vector<std::string>())),
       directories_(ListPluginDirectories(config, plugins.PluginOptions())),
       was_root_(::geteuid() == 0) {
+  if (const auto& launcher = options.start().launcher) {
+    launcher_arguments_ = launcher->arguments;
+    launcher_inputs_ = launcher->files;
+  }
   program_ = layout::FindRunningFile();
   const std::string lock = FindInstallationRoot() + "/" + kDistLockPath;
   installation_ = {program_, FindPluginDirectory(), lock, lock + ".d"};
@@ -194,54 +208,65 @@ std::optional<RestartFault> RestartProbe::FindFault(std::string* options) const 
     const std::string reason = FindMasterKeyFault(config_, request_);
     return MakeFault(reason, !reason.empty() && IsKeyFaultLoss(config_, request_));
   }
-  if (launcher_arguments_ && !IsDeniedAny(launcher_inputs_))
-    return RunCheck(launcher_, {"keyway-etcd", "--print-config"}, "", options);
-  const bool uses_file = is_config_reread_ && !is_config_denied;
-  std::vector<std::string> words = {"keywayd", "--check-config", "--config",
-                                    uses_file ? config_.file : kStandardInputPath};
-  if (!data_dir_flag_.empty()) words.insert(words.end(), {"--data-dir", data_dir_flag_});
-  return RunCheck(program_, words, uses_file ? "" : config_text_, options);
+  if (!launcher_arguments_ || IsDeniedAny(launcher_inputs_))
+    return CheckConfig({.text = is_config_reread_ && !is_config_denied ? "" : config_text_}, options);
+  const CheckRun run = RunCheck(launcher_, "keyway-etcd", protocol::kKeywaydFlag,
+                                protocol::Encode(protocol::LauncherInputs{*launcher_arguments_}));
+  if (run.status != 0) return JudgeCheck(run);
+  const auto generated = protocol::Decode<protocol::GeneratedConfig>(run.output);
+  if (!generated) return std::nullopt;
+  return generated->text.empty() ? RestartFault{} : CheckConfig(*generated, options);
 }
 
-std::optional<RestartFault> RestartProbe::RunCheck(const std::string& program,
-                                                   const std::vector<std::string>& words,
-                                                   const std::string& input, std::string* options) const {
-  const int input_file = process::CreateScratchFile("keyway.toml"),
-            error_file = process::CreateScratchFile("errors"),
-            output_file = process::CreateScratchFile("options");
-  const absl::Cleanup close_files = [=] {
-    for (const int file : {input_file, error_file, output_file}) ::close(file);
-  };
-  if (input_file < 0 || error_file < 0 || output_file < 0 || !layout::WriteAll(input_file, input))
-    return std::nullopt;
-  SpawnOptions spawn = {.program = program,
-                        .variables = {request_.FormatVariable()},
-                        .input = input_file,
-                        .output = output_file,
-                        .errors = error_file,
-                        .leads_process_group = true,
-                        .blocked_signals = MakeEmptySignalSet()};
-  if (launcher_arguments_)
-    spawn.variables.push_back(std::string(kLauncherArgumentsVariable) + "=" +
-                              JoinQuotedWords(*launcher_arguments_));
-  pid_t child = 0;
-  if (const int code = SpawnProcess(words, spawn, &child); code != 0) {
+// Without a text, it checks the configuration file.
+std::optional<RestartFault> RestartProbe::CheckConfig(const protocol::GeneratedConfig& generated,
+                                                      std::string* options) const {
+  const protocol::Request request = {.config_file = config_.file,
+                                     .config_text = generated.text,
+                                     .data_dir = data_dir_flag_,
+                                     .work = request_};
+  CheckRun run = RunCheck(program_, "keywayd", protocol::kRequestFlag, protocol::Encode(request));
+  const std::vector<std::string> lines =
+      absl::StrSplit(std::exchange(run.errors, ""), '\n', absl::SkipEmpty());
+  const std::map base_lines(generated.base_lines.begin(), generated.base_lines.end());
+  for (std::string line : lines) {
+    const auto is_named = [&](const std::string& folder) { return line.contains(folder + "/"); };
+    if (std::ranges::any_of(generated.certificate_folders, is_named)) continue;
+    PointAtBaseFile(config_.file, base_lines, &line);
+    run.errors += line + "\n";
+  }
+  if (run.status && !lines.empty() && run.errors.empty()) run.status = 0;
+  if (run.status == 0 && StampConfiguration() != start_stamps_) *options = run.output;
+  return JudgeCheck(run);
+}
+
+std::optional<RestartFault> RestartProbe::JudgeCheck(const CheckRun& run) const {
+  if (run.spawn_error != 0) {
     // A sandbox may forbid new processes, and then only the key can be checked.
     const std::string key_fault = FindMasterKeyFault(config_, request_);
     if (!key_fault.empty()) return MakeFault(key_fault, IsKeyFaultLoss(config_, request_));
-    const bool is_damaged = code == ENOEXEC || (::access(program.c_str(), F_OK) != 0 && errno == ENOENT);
-    return RestartFault{is_damaged ? "cannot run " + program + ": " + std::generic_category().message(code)
+    const bool is_damaged =
+        run.spawn_error == ENOEXEC || (::access(run.program.c_str(), F_OK) != 0 && errno == ENOENT);
+    return RestartFault{is_damaged ? std::format("cannot run {}: {}", run.program,
+                                                 std::generic_category().message(run.spawn_error))
                                    : ""};
   }
-  const std::optional<int> status = WaitForCheck(child);
-  if (!status) return std::nullopt;
-  if (*status == 0 && StampConfiguration() != start_stamps_)
-    *options = ReadCheckOutput(output_file,
-                               static_cast<size_t>(std::max<off_t>(::lseek(output_file, 0, SEEK_END), 0)));
-  std::string errors = ReadCheckOutput(error_file, kRestartReasonBytesMax);
+  if (!run.status) return std::nullopt;
+  if (WIFSIGNALED(*run.status)) {
+    const int number = WTERMSIG(*run.status);
+    // Other signals come from outside, such as from a service manager that stops all of the member's processes.
+    if (number != SIGSEGV && number != SIGBUS && number != SIGABRT && number != SIGILL) return std::nullopt;
+    return RestartFault{
+        std::format("{} crashes with signal {} while it loads its plugins", run.program, number)};
+  }
+  const int code = WEXITSTATUS(*run.status);
+  if (code == kExitOk) return RestartFault{};
+  if (code == kExitNoMemory) return std::nullopt;
+  std::string errors = run.errors.substr(0, kRestartReasonBytesMax);
   absl::StripAsciiWhitespace(&errors);
-  return JudgeCheck(*status, program,
-                    absl::StrReplaceAll(errors, {{kStandardInputPath, config_.file}, {"\n", "; "}}));
+  errors = absl::StrJoin(absl::StrSplit(errors, '\n'), "; ");
+  return MakeFault(errors.empty() ? std::format("{} exits with status {}", run.program, code) : errors,
+                   code == kRestartCheckKeyLostCode);
 }
 
 }  // namespace keyway

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// RestartProbe finds out whether this member could start again, by the contract of host/common/restart_check.h. A new process
+// RestartProbe finds out whether this member could start again. It lets keyway-etcd generate the next configuration, if that
+// has started the member, and sends a RestartCheck to a new keywayd (host/common/protocol.h). A new process
 // sees the libraries and programs as they are on the disk now, and cannot disturb the running plugins. The probe changes
 // nothing. It may block, and belongs to one thread at a time.
 #pragma once
@@ -27,6 +28,8 @@ struct RestartFault {
   bool operator==(const RestartFault&) const = default;
 };
 
+struct CheckRun;
+
 class RestartProbe {
  public:
   // Call it before the process changes its user, and while there is one thread. `config_text` is that of `config`.
@@ -48,9 +51,9 @@ class RestartProbe {
   // Returns the stamps of the files from which the next start takes its options.
   [[nodiscard]] std::vector<RestartSchedule::FileStamp> StampConfiguration() const;
   [[nodiscard]] bool IsDeniedAny(const std::vector<std::string>& paths) const;
-  [[nodiscard]] std::optional<RestartFault> RunCheck(const std::string& program,
-                                                     const std::vector<std::string>& words,
-                                                     const std::string& input, std::string* options) const;
+  [[nodiscard]] std::optional<RestartFault> JudgeCheck(const CheckRun& run) const;
+  [[nodiscard]] std::optional<RestartFault> CheckConfig(const protocol::GeneratedConfig& generated,
+                                                        std::string* options) const;
 
   Config config_;
   std::string config_text_, data_dir_flag_;

@@ -16,9 +16,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "host/config/deployment.h"
-#include "host/data/data_swap.h"
 #include "host/data/master_keys.h"
+#include "host/data/pending_moves.h"
 #include "host/start/start_policy.h"
+#include "keyway/owner.hpp"
 #include "keyway/url.hpp"
 #include "text/ambiguous_value.h"
 
@@ -27,7 +28,7 @@ namespace keyway {
 void CheckRestoreDirectories(const Config& config, const PluginSet& plugins,
                              std::vector<ConfigError>* errors) {
   if (config.policy.start.restore_from.empty()) return;
-  if (DataSwap(config, plugins.PluginOptions()).HasDefaultDirectories()) return;
+  if (MemberPaths::Of(config, plugins.PluginOptions()).HasDefaultDirectories()) return;
   errors->push_back(
       {{},
        "cluster.restore_from: the store and the log must be in their default directories inside "
@@ -75,6 +76,12 @@ void CheckObserverDirectories(const Config& config, const PluginSet& plugins,
                       options[i].Text("dir"), ": ", std::generic_category().message(failure),
                       ". Create that directory, and make the service's user its owner")});
   }
+}
+
+void StandInForService(const Config& config) {
+  // keyway-etcd generates the file in the data directory, and starts the node as the user who checks it.
+  if (config.data_dir.empty() || config.file == config.data_dir + "/keyway.toml") return;
+  if (OwnerCanRead(config.data_dir, config.file)) (void)BecomeOwnerOf(config.data_dir);
 }
 
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors) {

@@ -24,6 +24,9 @@ void CheckAmbiguousQuantities(const Config& config, const PluginSet& plugins,
 void CheckObserverDirectories(const Config& config, const PluginSet& plugins,
                               std::vector<ConfigError>* faults);
 
+// What root can read, the service perhaps cannot. So root checks as the owner of the data, if that user can read the file.
+void StandInForService(const Config& config);
+
 // Adds the errors and prints the warnings that only --check-config looks for.
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors);
 

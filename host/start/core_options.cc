@@ -6,10 +6,7 @@
 #include <random>
 
 #include "host/common/environment.h"
-#include "host/common/generated_cluster.h"
-#include "host/common/generated_config.h"
 #include "host/common/machine_defaults.h"
-#include "host/common/restart_check.h"
 #include "host/offline/offline.h"
 #include "host/start/client_urls.h"
 #include "kernel/base/check.h"
@@ -70,7 +67,6 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.policy.learners_max = config.policy.learners_max;
   core.policy.is_read_replica = config.policy.is_read_replica;
   core.policy.start.joins_only = start.joins_only;
-  core.policy.start.adopts_etcd_data = IsVariableTrue(kLauncherAdoptsVariable);
   for (const Config::KernelSection& section : config.kernel_sections) {
     if (section.label == "cluster")
       core.policy.start.standby_peer_urls = section.options.Strings("standby_peer_urls");
@@ -87,12 +83,11 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   return core;
 }
 
-void AddPeerAliases(const core::CoreDeps& deps, core::CoreConfig* core) {
-  const auto words = ReadQuotedWords(kLauncherAliasesVariable).value_or(std::vector<std::string>());
-  if (words.empty() || core::HasMemberId(deps)) return;
-  for (size_t i = 0; i + 1 < words.size(); i += 2) {
-    const auto member = std::ranges::find(core->initial_members, words[i], &InitialMember::name);
-    if (member != core->initial_members.end()) member->peer_urls.push_back(words[i + 1]);
+void AddPeerAliases(const protocol::Start& start, const core::CoreDeps& deps, core::CoreConfig* core) {
+  if (start.peer_aliases.empty() || core::HasMemberId(deps)) return;
+  for (const auto& [name, url] : start.peer_aliases) {
+    const auto member = std::ranges::find(core->initial_members, name, &InitialMember::name);
+    if (member != core->initial_members.end()) member->peer_urls.push_back(url);
   }
 }
 

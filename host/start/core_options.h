@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "host/common/protocol.h"
 #include "host/config/config.h"
 #include "kernel/replica/core_config.h"
 
@@ -15,6 +16,6 @@ namespace keyway {
 core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::string>& listen_client_urls);
 
 // Adds the aliases that keyway-etcd has found to the initial members, if the store in `deps` has no member ID yet.
-void AddPeerAliases(const core::CoreDeps& deps, core::CoreConfig* core);
+void AddPeerAliases(const protocol::Start& start, const core::CoreDeps& deps, core::CoreConfig* core);
 
 }  // namespace keyway

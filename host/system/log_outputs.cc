@@ -12,44 +12,15 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
-#include <sstream>
 #include <system_error>
 #include <thread>
 #include <utility>
 
 #include "keyway/spawn.hpp"
-#include "layout/programs.h"
 #include "text/calendar_time.h"
 
 namespace keyway {
 namespace {
-
-std::istringstream TakeVariable(const char* name) {
-  const char* const value = std::getenv(name);
-  std::istringstream text(value == nullptr ? "" : value);
-  unsetenv(name);
-  return text;
-}
-
-std::vector<LogOutput> ReadLogOutputs() {
-  std::istringstream lines = TakeVariable("KEYWAY_LAUNCHER_LOG_OUTPUTS");
-  uint64_t bytes_max = 0;
-  std::string zone, settings;
-  TakeVariable("KEYWAY_LAUNCHER_LOG_ROTATION") >> bytes_max >> zone >> settings;
-  const std::string launcher = layout::FindProgram("keyway-etcd");
-  std::vector<LogOutput> outputs;
-  for (LogOutput output; lines >> output.fd;) {
-    lines.ignore();
-    output.path.clear();
-    std::getline(lines, output.path);
-    output.bytes_max = bytes_max;
-    output.uses_local_time = zone == "local";
-    output.tidy_command = {launcher, "--internal-tidy-logs", output.path, settings};
-    outputs.push_back(output);
-  }
-  if (outputs.empty()) outputs.emplace_back();
-  return outputs;
-}
 
 // Returns the name that etcd gives a rotated file, such as etcd-2026-01-02T15-04-05.000.log.
 std::string MakeRotatedPath(const LogOutput& output, uint64_t wall_ns) {
@@ -77,11 +48,6 @@ void RunTidyCommand(const std::vector<std::string>& command) {
 }
 
 }  // namespace
-
-const std::vector<LogOutput>& GetLogOutputs() {
-  static const auto* const kOutputs = new std::vector<LogOutput>(ReadLogOutputs());
-  return *kOutputs;
-}
 
 // A thread runs the command for as long as requests are pending.
 struct LogRotator::TidyRequests {

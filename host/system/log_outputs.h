@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The destinations of the log, and the rotation of those that are files. keyway-etcd opens them for --log-outputs, and passes
-// them in two variables (tools/etcd/log_files.h):
-//
-//   KEYWAY_LAUNCHER_LOG_OUTPUTS   A line "FD PATH" for each destination. PATH is empty unless the file is rotated.
-//   KEYWAY_LAUNCHER_LOG_ROTATION  "BYTES utc SETTINGS" or "BYTES local SETTINGS". Only keyway-etcd interprets SETTINGS.
+// them to keywayd (tools/etcd/log_files.h).
 #pragma once
 
 #include <cstdint>
@@ -23,10 +20,6 @@ struct LogOutput {
   bool uses_local_time = false;
   std::vector<std::string> tidy_command = {};  // It deletes and compresses rotated files. It may be empty.
 };
-
-// Returns the destinations that the launcher has passed, or else stderr. The first call removes the variables, so that child
-// processes do not write to the same files. It must be made before threads start.
-const std::vector<LogOutput>& GetLogOutputs();
 
 // Starts a new file when the log file is full. The descriptor keeps its number, so crash reports follow it. An instance
 // belongs to the thread that writes the file.

@@ -59,7 +59,7 @@ struct StartPolicy {
   bool restores_backup = false;      // A new cluster starts from [cluster] restore_from.
   bool joins_only = false;           // [cluster] join_only: the node never bootstraps a cluster.
   bool was_removed = false;          // A removed member's data was set aside here, so the node only joins.
-  bool misses_store = false;         // data_dir has served a store that is kept on another path, so the node only joins.
+  bool misses_store = false;         // The member has had data, so with an empty store it only joins.
   bool adopts_etcd_data = false;     // --adopt-etcd-data: the cluster has existed, so the node only joins.
   std::vector<std::string> standby_peer_urls;  // Where the members that are not initial ones may run.
   // For the process that restores that backup: Discovery::incarnations() of the node that runs it.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The directories in which keywayd and keywayctl make copies of a store. An interrupted command may leave them behind.
-// host/common/directory_swap.h has the work directory of the offline commands.
+// host/data/directory_swap.h has the work directory of the offline commands.
 #pragma once
 
 namespace keyway::layout {
@@ -14,7 +14,8 @@ inline constexpr char kRewriteSuffix[] = ".rewrite", kRewriteStore[] = "store";
 inline constexpr char kRecoveringSuffix[] = ".recovering", kRecoveredSuffix[] = ".recovered";
 inline constexpr char kRecoveryInfix[] = ".recover";  // Both suffixes start with it.
 
-// This file in DATA_DIR describes the current store, and is deleted when that is set aside. See host/times/time_file.h.
-inline constexpr char kTimeFileName[] = "/revision-times";
+// These files describe the current store, and are deleted when that is set aside. See host/times/time_file.h and
+// host/data/member_directory.h.
+inline constexpr char kTimeFileName[] = "/revision-times", kHasDataFileName[] = "/has-data";
 
 }  // namespace keyway::layout

@@ -19,4 +19,9 @@ std::string FormatDescriptorPath(int descriptor);
 // nothing for any other path, and after an error.
 std::optional<std::string> ReadDescriptorPath(const std::string& path);
 
+// Returns whether the path names one of this process's descriptors, which means something else to another process.
+inline bool IsDescriptorPath(const std::string& path) {
+  return path.starts_with("/dev/fd/") || path.starts_with("/proc/") || path == "/dev/stdin";
+}
+
 }  // namespace keyway::process

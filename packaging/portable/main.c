@@ -28,7 +28,7 @@ int main(int argc, char** argv) {
     return kw_main_keywayctl(argc, argv);
   }
   // The launcher keeps its command line when it becomes keywayd, and keywayd runs the launcher by its path to tidy logs.
-  const bool is_server = strstr(name, "keywayd") != NULL || getenv("KEYWAY_LAUNCHER_CONFIG") != NULL;
+  const bool is_server = strstr(name, "keywayd") != NULL || strncmp(argv[argc - 1], "--request-fd=", 13) == 0;
   const bool tidies_logs = argc > 1 && strcmp(argv[1], "--internal-tidy-logs") == 0;
   if (is_server && !tidies_logs) return kw_main_keywayd(argc, argv);
   kw_register_keyway_etcd();

@@ -31,7 +31,7 @@ KERNEL = {
     "core": {"api", "base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
 }
 # The folders of the host. Each may include those before it.
-HOST = ["policy", "config", "auth", "plugins", "system", "common", "offline", "data", "start", "restart", "live", "admission", "memory", "times", "telemetry", "reports", "node"]
+HOST = ["policy", "config", "auth", "plugins", "system", "common", "times", "offline", "data", "start", "restart", "live", "admission", "memory", "telemetry", "reports", "node"]
 # The kernel's headers that the running host may include, apart from base and plugin.
 KERNEL_FOR_HOST = {
     "kernel/api/view.h", "kernel/api/kernel.h",  # The running member.

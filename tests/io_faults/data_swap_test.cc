@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/data/data_swap.h"
-
 #include <set>
 
-#include "host/data/unused_data.h"
+#include "host/data/member_directory.h"
 #include "tests/io_faults/io_faults.h"
 
 namespace keyway {
@@ -31,6 +29,16 @@ class DataFaults : public IoFaults {
     return texts;
   }
 
+  [[nodiscard]] MemberPaths paths() const { return MemberPaths::Of(config_, options_); }
+  [[nodiscard]] absl::Status Open() const {
+    return MemberDirectory(paths()).Open(MemberDirectory::Access::kChange);
+  }
+  [[nodiscard]] DataHistory ReadHistory() const {
+    MemberDirectory directory(paths());
+    EXPECT_EQ(directory.Open(MemberDirectory::Access::kRead), absl::OkStatus());
+    return directory.history();
+  }
+
   Config config_;
   std::vector<Options> options_;
 };
@@ -38,13 +46,12 @@ class DataFaults : public IoFaults {
 TEST_F(DataFaults, TheNextStartFinishesARestore) {
   WriteText("auto-restoring/storage/file", "new store");
   WriteText("auto-restoring/log/folder/file", "new log");
-  const DataSwap swap(config_, options_);
-  const auto restore = [&] { return swap.CommitRestore().empty() && swap.FinishPending().empty(); };
+  const auto restore = [&] { return CommitAutomaticRestore(paths()).ok() && Open().ok(); };
 
   FailEachCall(restore, [&](bool has_succeeded) {
     EXPECT_FALSE(has_succeeded && HasSyncFailed());
-    const bool is_committed = !std::filesystem::exists(swap.restoring_path());
-    EXPECT_TRUE(has_succeeded || (is_committed ? swap.FinishPending().empty() : restore()));
+    const bool is_committed = !std::filesystem::exists(root_ + "/auto-restoring");
+    EXPECT_TRUE(has_succeeded || (is_committed ? Open().ok() : restore()));
     EXPECT_EQ(ReadText(root_ + "/storage/file"), "new store");
     EXPECT_EQ(ReadText(root_ + "/disk/folder/file"), "new log");
     EXPECT_EQ(ReadAllFiles().size(), 2U);
@@ -55,13 +62,11 @@ TEST_F(DataFaults, TheDataOfARemovedMemberIsSetAsideWhole) {
   WriteText("removed-1/storage/file", "earlier store");
   WriteText("disk/removed-2/file", "earlier log");
   const std::multiset<std::string> files = ReadAllFiles();
-  const DataSwap swap(config_, options_);
-  std::string path;
-  const auto set_aside = [&] { return swap.CommitSetAside(&path).empty() && swap.FinishPending().empty(); };
+  const auto set_aside = [&] { return CommitSetAside(paths()).ok() && Open().ok(); };
 
   FailEachCall(set_aside, [&](bool has_succeeded) {
     EXPECT_FALSE(has_succeeded && HasSyncFailed());
-    EXPECT_TRUE(has_succeeded || swap.FinishPending().empty());
+    EXPECT_TRUE(has_succeeded || Open().ok());
     const bool has_store = std::filesystem::exists(root_ + "/storage/file");
     EXPECT_FALSE(has_succeeded && has_store);
     EXPECT_EQ(std::filesystem::exists(root_ + "/log/file"), has_store);
@@ -84,7 +89,7 @@ TEST_F(DataFaults, ASwapReplacesBothDirectoriesAndTheTokenOrNothing) {
 
   FailEachCall(replace, [&](bool has_succeeded) {
     EXPECT_FALSE(has_succeeded && HasSyncFailed());
-    EXPECT_EQ(DataSwap(config_, options_).FinishPending(), "");
+    EXPECT_EQ(Open(), absl::OkStatus());
     const bool is_new = ReadText(root_ + "/storage/file") == "new storage";
     EXPECT_TRUE(is_new || !has_succeeded);
     EXPECT_EQ(ReadText(root_ + "/log/file"), is_new ? "new log" : "old log");
@@ -117,7 +122,7 @@ TEST_F(DataFaults, TheNextStartFinishesARestoreThatRelease07HalfInstalled) {
   WriteText("storage/file", "new store");
   WriteText("auto-restored/log/file", "new log");
 
-  EXPECT_EQ(DataSwap(config_, options_).FinishPending(), "");
+  EXPECT_EQ(Open(), absl::OkStatus());
 
   EXPECT_EQ(ReadAllFiles(), (std::multiset<std::string>{"new store", "new log"}));
   EXPECT_EQ(ReadText(root_ + "/log/file"), "new log");
@@ -125,18 +130,17 @@ TEST_F(DataFaults, TheNextStartFinishesARestoreThatRelease07HalfInstalled) {
 
 TEST_F(DataFaults, DataThatRelease07SetAsideForARestoreCountsAsEarlierData) {
   WriteText("disk/removed-0/file", "the WAL of an adopted etcd");
-  EXPECT_FALSE(DataSwap(config_, options_).HasRemovedData());
+  EXPECT_EQ(ReadHistory(), DataHistory::kNone);
   WriteText("storage/removed-1/file", "earlier store");
-  EXPECT_TRUE(DataSwap(config_, options_).HasRemovedData());
+  EXPECT_EQ(ReadHistory(), DataHistory::kSetAside);
 }
 
 TEST_F(DataFaults, NoFailureLetsARestoreReplaceAMember) {
   const std::multiset<std::string> files = ReadAllFiles();
   WriteText("empty-node", "other files");
   const auto is_refused = [&] {
-    UnusedData::Contents contents = UnusedData::Contents::kNothing;
-    const std::string fault = UnusedData(config_, options_).InspectBeforeRestore(&contents);
-    return !fault.empty() || contents == UnusedData::Contents::kStore;
+    MemberDirectory directory(paths());
+    return !directory.Open(MemberDirectory::Access::kCreate).ok() || directory.state() == MemberState::kData;
   };
 
   FailEachCall(is_refused, [&](bool was_refused) {

@@ -23,9 +23,9 @@ add_library(keyway_ctl STATIC
   migrate/migrate.cc migrate/migrate_source.cc migrate/replicator.cc migrate/session.cc
   migrate/state.cc migrate/status.cc migrate/subcommands.cc migrate/takeover.cc migrate/trial.cc migrate/users.cc
   migrate/cutover_lock.cc migrate/lost_writes.cc migrate/verify.cc
-  offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/member_files.cc
-  offline/recover.cc offline/restore.cc offline/restore_report.cc offline/rewrite.cc offline/store.cc
-  offline/early_restore_mark.cc offline/prefix_restore.cc offline/restore_place.cc offline/store_size.cc
+  offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/backup_sender.cc
+  offline/recover.cc offline/restore.cc offline/restore_report.cc offline/store.cc
+  offline/prefix_restore.cc offline/restore_place.cc
   output/fields.cc output/json.cc output/output.cc output/progress.cc output/quoting.cc
   plugin/demo.cc plugin/dist.cc plugin/elf_file.cc plugin/local_node.cc plugin/plugin.cc plugin/plugin_check.cc
   plugin/plugin_build.cc plugin/test_server.cc
@@ -82,4 +82,4 @@ foreach(package libcli11-dev libtomlplusplus-dev nlohmann-json3-dev)
 endforeach()
 
 keyway_test(NAME ctl_test SOURCES ctl_test.cc cli/flag_values_test.cc client/retry_test.cc
-  migrate/migrate_test.cc offline/restore_revisions_test.cc offline/store_size_test.cc output/progress_test.cc LIBS keyway_ctl)
+  migrate/migrate_test.cc offline/restore_revisions_test.cc output/progress_test.cc LIBS keyway_ctl)

@@ -14,6 +14,7 @@
 #include "cli/flag_values.h"
 #include "keyway/build_info.h"
 #include "keyway/process.hpp"
+#include "offline/keywayd.h"
 #include "process/runtime.h"
 #include "output/output.h"
 #include "output/progress.h"
@@ -270,7 +271,9 @@ int main(int argc, char** argv) {
   keyway::process::MakeStandardStreamsBlocking();
   return keyway::process::RunProgram([=] {
     try {
-      return keyway::ctl::Run({argv + 1, argv + argc});
+      const auto keywayd = keyway::protocol::ParseDescriptorFlag(argc > 1 ? argv[1] : "", keyway::protocol::kKeywaydFlag);
+      if (keywayd) keyway::ctl::ServeKeywayd(*keywayd);
+      return keyway::ctl::Run({argv + (keywayd ? 2 : 1), argv + argc});
     } catch (const std::exception& error) {  // The standard library reports file system errors this way.
       return keyway::ctl::Fail(keyway::ctl::kError, error.what());
     }

@@ -2,6 +2,7 @@
 //
 // keywayd: flags and exit codes. 0: ended as asked; 1: the node failed; 2: flags or configuration;
 // 3: a plugin broke the contract; 4: out of memory; 5: this member must be replaced.
+#include <fcntl.h>
 #include <malloc.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -12,6 +13,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <format>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -87,9 +89,13 @@ int RunVerify(const std::string& distribution, std::string lock_file) {
   return code;
 }
 
-int Main(int argc, char** argv, keyway::StartUndo* undo) {
+int RunDaemon(keyway::DaemonOptions options) {
+  if (!ReadIgnoreVariable(&options)) return keyway::kExitUsage;
+  return keyway::RunDaemon(options, {keyway::WatchSignals, keyway::StartLastGuard, keyway::EndWithin});
+}
+
+int RunWithFlags(int argc, char** argv) {
   keyway::DaemonOptions options;
-  options.on_started = [undo] { undo->Confirm(); };
   CLI::App app("Run one node of a Keyway cluster. Options are in the configuration file, which SIGHUP reloads.",
                "keywayd");
   bool print_version = false;
@@ -104,14 +110,6 @@ int Main(int argc, char** argv, keyway::StartUndo* undo) {
                "/usr/share/doc/keyway/start/etcd-drop-in.md");
   app.add_option("--data-dir", options.data_dir, "Use this data directory instead of [node] data_dir");
   app.option_defaults()->group("");  // The help omits the flags that only keywayctl passes.
-  app.add_flag("--recover", options.recover, "Internal. Run `keywayctl member recover` instead");
-  app.add_option("--peer-urls", options.recover_urls,
-                 "Internal, with --recover: this member's peer URLs, separated by commas")
-      ->delimiter(',');
-  app.add_flag("--restore", options.restore, "Internal. Run `keywayctl snapshot restore` instead");
-  app.add_flag("--export", options.exports, "Internal. Run `keywayctl export --data-dir` instead");
-  app.add_flag("--force", options.recover_fenced,
-               "Internal, with --recover: recover even if the member is fenced");
   std::string distribution, lock_file;
   app.add_option("--verify", distribution, "Internal. Run `keywayctl dist verify` instead");
   app.add_option("--lock", lock_file,
@@ -146,53 +144,71 @@ int Main(int argc, char** argv, keyway::StartUndo* undo) {
     std::fputs(kNoConfigAdvice, stderr);
     return keyway::kExitUsage;
   }
-  if (!ReadIgnoreVariable(&options)) return keyway::kExitUsage;
   if (format == "json") options.log_format = keyway::LogFormat::kJson;
-  return keyway::RunDaemon(options, {keyway::WatchSignals, keyway::StartLastGuard, keyway::EndWithin});
+  return RunDaemon(options);
 }
 
 // Start scripts that were written for etcd wait for a line of this level, which the node's logger does not have.
-void LogFatalLine(int code) {
+void LogFatalLine(int code, const std::vector<keyway::LogOutput>& outputs) {
   keyway::RealClock clock;
   std::string line = keyway::FormatLine(keyway::LogFormat::kJson, clock.WallNs(), KW_LOG_ERROR, "etcd",
                                         "the server failed", {});
   line.replace(0, line.find(','), R"({"level":"fatal")");
   line.insert(line.size() - 1, R"(,"error":"exit status )" + std::to_string(code) +
                                    R"(; the preceding lines give the cause")");
-  for (const keyway::LogOutput& output : keyway::GetLogOutputs()) {
+  for (const keyway::LogOutput& output : outputs) {
     (void)keyway::WriteWithin(output.fd, line + "\n", 100);
   }
 }
 
-// The program `etcd` keeps its own command line when it becomes keywayd, because scripts find etcd by its process name
-// and its flags. It passes keywayd's arguments in the environment instead.
-int MainOfLauncher(const char* program, keyway::StartUndo* undo) {
-  std::string words[] = {"keywayd", "--config=", "--log-format=", "--log-level="};
-  size_t count = 1;
-  for (const char* name :
-       {"KEYWAY_LAUNCHER_CONFIG", "KEYWAY_LAUNCHER_LOG_FORMAT", "KEYWAY_LAUNCHER_LOG_LEVEL"}) {
-    if (const char* const value = std::getenv(name)) words[count] += value;
-    unsetenv(name);
-    ++count;
-  }
-  if (words[3] == "--log-level=") --count;  // The user gave none.
-  const char* const slash = std::strrchr(program, '/');
-  prctl(PR_SET_NAME, slash == nullptr ? program : slash + 1);
-  char* arguments[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
-  const int code = Main(static_cast<int>(count), arguments, undo);
-  if (code == keyway::kExitOk || code == keyway::kRestartInPlace) return code;
-  undo->Undo();  // A script may act on the next line.
-  if (words[2] == "--log-format=json") LogFatalLine(code);
-  return code;
-}
-
-// Runs this program again with the arguments and the environment that it started with, under the same process ID.
-int RestartInPlace(char** argv, std::vector<char*> environment) {
+// Runs this program again under the same process ID.
+int RestartInPlace(char** argv) {
   alarm(0);
-  environment.push_back(nullptr);
-  execve(keyway::layout::FindRunningFile().c_str(), argv, environment.data());
+  std::fflush(nullptr);
+  execv(keyway::layout::FindRunningFile().c_str(), argv);
   std::fprintf(stderr, "keywayd: cannot restart itself: %s. Start it again.\n", std::strerror(errno));
   return keyway::kExitRuntime;
+}
+
+// Runs the node that keyway-etcd has prepared. The other arguments are those of `etcd`, by which scripts find the process.
+int RunForLauncher(keyway::DaemonOptions options, int argc, char** argv) {
+  auto& start = std::get<keyway::protocol::Start>(options.request.work);
+  const char* const slash = std::strrchr(argv[0], '/');
+  prctl(PR_SET_NAME, slash == nullptr ? argv[0] : slash + 1);
+  options.log_level = start.log_level;
+  if (start.logs_json) options.log_format = keyway::LogFormat::kJson;
+  options.on_started = [&start] { keyway::ConfirmStart(&start.undo); };
+  options.maybe_channel->Close();
+  for (const int lock : start.locks) fcntl(lock, F_SETFD, FD_CLOEXEC);  // A child must not keep the directory locked.
+  const int code = RunDaemon(options);
+  if (code != keyway::kRestartInPlace) {
+    keyway::UndoStart(&start.undo);  // A script may act on the next line.
+    if (code != keyway::kExitOk && start.logs_json) LogFatalLine(code, start.log_outputs);
+    return code;
+  }
+  keyway::ConfirmStart(&start.undo);
+  start.locks.clear();
+  const int file = keyway::protocol::WriteMessageFile(keyway::protocol::Encode(options.request)).value_or(-1);
+  fcntl(file, F_SETFD, 0);
+  std::string flag = std::format("{}{}", keyway::protocol::kRequestFlag, file);
+  argv[argc - 1] = flag.data();
+  return RestartInPlace(argv);
+}
+
+int RunRequest(int descriptor, int argc, char** argv) {
+  keyway::protocol::Channel channel(keyway::protocol::TakeDescriptor(descriptor), "the calling program");
+  const auto request = channel.Receive<keyway::protocol::Request>();
+  if (!request.ok() || request->version != keyway::protocol::kVersion) {
+    std::fputs("keywayd: --request-fd is for Keyway's own programs of the same release\n", stderr);
+    return keyway::kExitUsage;
+  }
+  keyway::DaemonOptions options = {.config_file = request->config_file,
+                                   .data_dir = request->data_dir,
+                                   .log_level = "error",
+                                   .request = *request,
+                                   .maybe_channel = &channel};
+  return std::holds_alternative<keyway::protocol::Start>(request->work) ? RunForLauncher(std::move(options), argc, argv)
+                                                                        : RunDaemon(std::move(options));
 }
 
 int RunServer(int argc, char** argv) {
@@ -203,15 +219,10 @@ int RunServer(int argc, char** argv) {
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   keyway::RegisterStaticPlugins();
   umask(077);  // Plugins write what all clients store; not each of them chooses the mode of its files.
-  keyway::StartUndo undo = keyway::StartUndo::Import();
-  std::vector<char*> environment;
-  for (char** variable = environ; *variable != nullptr; ++variable) environment.push_back(*variable);
-  int code = std::getenv("KEYWAY_LAUNCHER_CONFIG") != nullptr ? MainOfLauncher(argv[0], &undo)
-                                                              : Main(argc, argv, &undo);
-  if (code == keyway::kRestartInPlace) undo.Confirm();
-  undo.Undo();
+  const auto request = keyway::protocol::ParseDescriptorFlag(argv[argc - 1], keyway::protocol::kRequestFlag);
+  int code = request ? RunRequest(*request, argc, argv) : RunWithFlags(argc, argv);
+  if (code == keyway::kRestartInPlace) code = RestartInPlace(argv);
   std::fflush(nullptr);
-  if (code == keyway::kRestartInPlace) code = RestartInPlace(argv, environment);
   // Libraries are never unloaded, and their static destructors have nothing to save.
   _exit(code);
 }

@@ -177,7 +177,7 @@ Failure LoadBase(const std::string& root, Settings* settings, BaseConfig* base) 
 std::string StoreDirOf(const Settings& settings, const BaseConfig& base) {
   const base_config::Section* const storage = base.Find("storage");
   const std::string dir = storage == nullptr ? "" : storage->GetText("dir");
-  return dir.empty() ? DataDirOf(settings) + "/storage" : dir;
+  return dir.empty() ? MemberDirOf(settings) + "/storage" : dir;
 }
 
 void UnsetOverriddenOptions(Draft* draft) {

@@ -8,6 +8,7 @@
 #include <set>
 
 #include "draft.h"
+#include "host/common/etcd_layout.h"
 #include "text/ambiguous_value.h"
 
 namespace keyway::etcd_flags {
@@ -395,6 +396,8 @@ void TakeTraces(Draft* draft) {
 std::string DataDirOf(const Settings& settings) {
   return settings.IsGiven("data-dir") ? settings.Value("data-dir") : settings.Value("name") + ".etcd";
 }
+
+std::string MemberDirOf(const Settings& settings) { return FindMemberDirectory(DataDirOf(settings), /*prefers_etcd_layout=*/true); }
 
 Failure MakePlan(Settings* settings, const Outside& outside, Plan* out) {
   Draft draft = {*settings, *out, Toml(outside.base)};

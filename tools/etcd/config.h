@@ -77,12 +77,15 @@ struct Outside {
   // Returns other URLs that lead to the same place as a peer URL. It may be null.
   std::function<std::vector<std::string>(const std::string& url)> find_aliases = nullptr;
   base_config::BaseConfig base = {};  // From LoadBase().
+  std::string member_dir = {};        // Unless it is empty, it replaces MemberDirOf().
 };
 
 // The file in the data directory in which the transport saves the cluster's token.
 inline constexpr char kTokenFile[] = "cluster-token";
 
 std::string DataDirOf(const Settings& settings);
+// Returns the directory of the member's own files. It is DATA_DIR/member, unless those of release 0.8 still lie outside.
+std::string MemberDirOf(const Settings& settings);
 
 // Warnings go to `settings`.
 Failure MakePlan(Settings* settings, const Outside& outside, Plan* out);

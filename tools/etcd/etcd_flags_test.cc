@@ -122,7 +122,7 @@ plugin = "auth-password"
 [transport]
 plugin = "transport-tcp"
 listen_urls = ["http://localhost:2380"]
-token_file = "default.etcd/cluster-token"
+token_file = "default.etcd/member/cluster-token"
 
 [[api]]
 plugin = "api-etcd"

@@ -20,6 +20,7 @@
 
 #include "flag_values.h"
 #include "layout/disk_files.h"
+#include "layout/programs.h"
 #include "text/calendar_time.h"
 
 namespace keyway::etcd_flags {
@@ -205,18 +206,19 @@ void LogOutputs::Write(const std::string& text) const {
   for (const Output& output : outputs_) dprintf(output.fd, "%s", text.c_str());
 }
 
-void LogOutputs::Export(const LogRotation* maybe_rotation) const {
-  std::vector<std::string> lines;
-  lines.reserve(outputs_.size());
+std::vector<LogOutput> LogOutputs::Describe(const LogRotation* maybe_rotation) const {
+  std::vector<LogOutput> described;
   for (const Output& output : outputs_) {
-    lines.push_back(std::to_string(output.fd) + " " + (maybe_rotation == nullptr ? "" : output.path));
+    described.push_back({output.fd});
+    if (maybe_rotation == nullptr || output.path.empty()) continue;
+    described.back() = {
+        output.fd,
+        output.path,
+        static_cast<uint64_t>(maybe_rotation->size_max_mib) << 20,
+        maybe_rotation->uses_local_time,
+        {layout::FindProgram("keyway-etcd"), kTidyLogsFlag, output.path, FormatRotation(*maybe_rotation)}};
   }
-  setenv("KEYWAY_LAUNCHER_LOG_OUTPUTS", Join(lines, '\n').c_str(), 1);
-  if (maybe_rotation == nullptr) return;
-  const std::string rotation = std::to_string(maybe_rotation->size_max_mib << 20) +
-                               (maybe_rotation->uses_local_time ? " local " : " utc ") +
-                               FormatRotation(*maybe_rotation);
-  setenv("KEYWAY_LAUNCHER_LOG_ROTATION", rotation.c_str(), 1);
+  return described;
 }
 
 }  // namespace keyway::etcd_flags

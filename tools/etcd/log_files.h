@@ -12,6 +12,8 @@
 #include <string>
 #include <vector>
 
+#include "host/system/log_outputs.h"
+
 namespace keyway::etcd_flags {
 
 // Its arguments are the log file and the result of FormatRotation().
@@ -42,8 +44,8 @@ class LogOutputs {
   std::string Open(const std::vector<std::string>& names, bool creates_directories,
                    std::vector<std::string>* warnings);
   void Write(const std::string& text) const;
-  // Sets the variables from which keywayd learns the destinations. `maybe_rotation` is null without rotation.
-  void Export(const LogRotation* maybe_rotation) const;
+  // Returns the destinations for a logger. `maybe_rotation` is null without rotation.
+  [[nodiscard]] std::vector<LogOutput> Describe(const LogRotation* maybe_rotation) const;
 
  private:
   struct Output {

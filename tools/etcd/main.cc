@@ -15,6 +15,7 @@
 #include <cstring>
 #include <ctime>
 #include <filesystem>
+#include <format>
 #include <set>
 
 #include "adoption/adoption.h"
@@ -25,15 +26,16 @@
 #include "data_dir.h"
 #include "discovery.h"
 #include "discovery_service.h"
+#include "host/common/channel.h"
 #include "keyway/build_info.h"
 #include "keyway/process.hpp"
 #include "process/runtime.h"
 #include "restart_check.h"
+#include "status/propagate.h"
 #include "subprocess.h"
 #include "toml.h"
 #include "host/common/generated_config.h"
 #include "host/common/installation.h"
-#include "host/common/restart_check.h"
 #include "text/calendar_time.h"
 
 namespace keyway::etcd_flags {
@@ -127,32 +129,26 @@ void MaskSecretArguments(int argc, char** argv) {
   }
 }
 
-void ExportAliases(const Plan& plan) {
-  constexpr size_t kAliasesBytesMax = 64 << 10;  // exec() refuses a variable of 128 KiB.
-  std::string words;
-  for (const Member& member : plan.aliases) {
-    for (const std::string& url : member.urls) {
-      if (words.size() < kAliasesBytesMax) words += JoinQuotedWords({member.name, url});
-    }
-  }
-  setenv(kLauncherAliasesVariable, words.c_str(), 1);
-}
-
 // Replaces this process by keywayd. Under a name such as "etcd", the process keeps that name and its flags, because
 // scripts look for them.
-int BecomeNode(const Plan& plan, const DataDir& data_dir, char** argv) {
-  const std::string config = data_dir.ConfigPath();
-  const std::string program = SiblingPath("keywayd");
-  const std::string called = std::filesystem::path(argv[0]).filename();
-  if (called == "keyway-etcd" || called == "--etcd-flags") {
-    execl(program.c_str(), "keywayd", "--config", config.c_str(), "--log-format", plan.log_format.c_str(),
-          plan.log_level.empty() ? nullptr : "--log-level", plan.log_level.c_str(), nullptr);
-  } else {
-    setenv("KEYWAY_LAUNCHER_CONFIG", config.c_str(), 1);
-    setenv("KEYWAY_LAUNCHER_LOG_LEVEL", plan.log_level.c_str(), 1);
-    setenv("KEYWAY_LAUNCHER_LOG_FORMAT", plan.log_format.c_str(), 1);
-    execv(program.c_str(), argv);
+int BecomeNode(const Plan& plan, const DataDir& data_dir, protocol::Start start, char** argv) {
+  start.log_level = plan.log_level;
+  start.logs_json = plan.log_format == "json";
+  for (const Member& member : plan.aliases) {
+    for (const std::string& url : member.urls) start.peer_aliases.emplace_back(member.name, url);
   }
+  data_dir.PassOn(&start);
+  const absl::StatusOr<int> request =
+      protocol::WriteMessageFile(protocol::Encode(protocol::Request{.config_file = data_dir.ConfigPath(), .work = start}));
+  if (!request.ok()) return Fail(std::string(request.status().message()));
+  fcntl(*request, F_SETFD, 0);
+  std::vector<std::string> words;
+  while (*argv != nullptr) words.emplace_back(*argv++);
+  const std::string called = std::filesystem::path(words[0]).filename();
+  if (called == "keyway-etcd" || called == "--etcd-flags") words = {"keywayd", "--config", data_dir.ConfigPath()};
+  words.push_back(std::format("{}{}", protocol::kRequestFlag, *request));
+  const std::string program = SiblingPath("keywayd");
+  execv(program.c_str(), MakeArgumentList(words).data());
   return Fail("cannot run " + program + ": " + std::strerror(errno));
 }
 
@@ -160,7 +156,6 @@ struct ConfigReview {
   int exit_code = 0;
   std::string report;       // The errors and warnings, one on each line.
   std::string base_report;  // Those of them that concern a line of the base.
-  std::string output;
   bool has_base_error = false;
 };
 
@@ -170,15 +165,12 @@ ConfigReview ReviewConfig(const Plan& plan, const std::string& path) {
   const ProgramResult result = RunSibling("keywayd", {"--check-config", "--config", path},
                                           CurrentEnvironment(), std::string(kConfigHeader) + plan.toml);
   ConfigReview review;
-  review.output = result.output;
   review.exit_code = result.exit_code < 0 ? 1 : result.exit_code;
+  const std::map<int64_t, std::string> base_lines = ListBaseLines(plan);
   for (std::string line : Split(result.errors, '\n')) {  // PATH:LINE:COLUMN: [warning: ]TEXT
-    const int64_t number = line.starts_with(path + ":") ? std::atoll(&line[path.size() + 1]) : 0;
-    const auto origin = plan.base_lines.find(number - std::ranges::count(kConfigHeader, '\n'));
-    if (origin != plan.base_lines.end()) {
-      line.erase(0, line.find(": ", path.size()));
-      if (!line.starts_with(": warning: ")) review.has_base_error = true;
-      review.base_report += line.insert(0, origin->second) + "\n";
+    if (PointAtBaseFile(path, base_lines, &line)) {
+      review.has_base_error |= !line.contains(": warning: ");
+      review.base_report += line + "\n";
     }
     review.report += line + "\n";
   }
@@ -245,10 +237,9 @@ bool JoinsOtherMembers(const Settings& settings) {
          ParseMembers(settings.Value("initial-cluster"), &members).empty() && members.size() > 1;
 }
 
-// Makes the data directory this process's own, which includes adopting etcd's data. Returns an error text.
-std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* settings, DataDir* data_dir, LogOutputs* log) {
-  const std::string path = DataDirOf(*settings);
-  if (!data_dir->Claim()) return path + ": locked: another process uses this directory. Stop that process first";
+// Makes the data directory this process's own, which includes adopting etcd's data.
+absl::Status TakeDataDir(const Outside& outside, mode_t user_umask, Settings* settings, DataDir* data_dir, LogOutputs* log) {
+  KW_RETURN_IF_ERROR(data_dir->Claim());
   const auto prepare = [&](const Plan& plan, const DataDir* maybe_attempt_dir, std::vector<std::string> warnings) {
     const std::string error = OpenLog(plan, user_umask, log, &warnings);
     WarnOnce(warnings, plan, *log);
@@ -256,15 +247,10 @@ std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* set
     return maybe_attempt_dir == nullptr ? Failure{} : CheckConfig(plan, *maybe_attempt_dir);
   };
   const absl::Status adopted = AdoptEtcdData(*settings, outside, *data_dir, prepare, *log);
-  if (!adopted.ok()) return "cannot adopt etcd's data in " + path + ": " + std::string(adopted.message());
-  if (JoinsOtherMembers(*settings) && data_dir->ForgetDeletedMember()) {
-    settings->warnings.push_back(path + "/member was removed, so this node joins as a new member, as in etcd. Its old data "
-                                 "moves to a directory removed-N. Keep that directory until the node has joined");
-  }
-  std::string error = data_dir->Check();
-  if (error.empty()) error = data_dir->CheckPlaces(outside.base);
-  if (error.empty()) data_dir->ActAsOwner();
-  return error;
+  if (!adopted.ok())
+    return {adopted.code(), std::format("cannot adopt etcd's data in {}: {}", DataDirOf(*settings), std::string(adopted.message()))};
+  KW_RETURN_IF_ERROR(data_dir->Check(outside.base));
+  return data_dir->MigrateLayout(JoinsOtherMembers(*settings), &settings->warnings);
 }
 
 Failure PrepareStart(const Settings& settings, const Outside& outside, mode_t user_umask, DataDir* data_dir,
@@ -310,7 +296,7 @@ int TidyLogs(const std::string& path, const std::string& settings) {
 int Main(int argc, char** argv) {
   const mode_t user_umask = umask(kPrivateUmask);
   std::vector<std::string> arguments(argv + 1, argv + argc);
-  const bool is_restart_check = ImportRestartArguments(&arguments);
+  const bool is_restart_check = ReceiveRestartArguments(&arguments);
   if (arguments.size() == 3 && arguments[0] == kTidyLogsFlag) return TidyLogs(arguments[1], arguments[2]);
   MaskSecretArguments(argc, argv);
   if (!arguments.empty() && (arguments[0] == "gateway" || arguments[0] == "grpc-proxy")) {
@@ -331,7 +317,9 @@ int Main(int argc, char** argv) {
   base_config::BaseConfig base;
   failure = LoadBase(FindInstallationRoot(), &settings, &base);
   if (failure.exit_code != 0) return FailStart(settings, failure);
-  DataDir data_dir(DataDirOf(settings), StoreDirOf(settings, base), settings.Value("wal-dir"), settings.Value("base-config"));
+  const base_config::Section* const storage = base.Find("storage");
+  DataDir data_dir(DataDirOf(settings), storage == nullptr ? "" : storage->GetText("dir"), settings.Value("wal-dir"),
+                   settings.Value("base-config"));
   Outside outside = {[](const Settings& all, const std::string&) { return DiscoverMembers(all); },
                      version == nullptr ? "" : version, data_dir.history(), DefaultRouteAddress()};
   outside.base = std::move(base);
@@ -339,8 +327,8 @@ int Main(int argc, char** argv) {
   AliasFinder aliases;
   LogOutputs log;
   if (!settings.wants_config) {
-    const std::string error = TakeDataDir(outside, user_umask, &settings, &data_dir, &log);
-    if (!error.empty()) return FailStart(settings, {1, error}, log);
+    const absl::Status status = TakeDataDir(outside, user_umask, &settings, &data_dir, &log);
+    if (!status.ok()) return FailStart(settings, {1, std::string(status.message())}, log);
     outside.history = data_dir.history();
     outside.find_aliases = [&aliases](const std::string& url) { return aliases.Find(url); };
   }
@@ -350,22 +338,17 @@ int Main(int argc, char** argv) {
   Plan plan;
   failure = MakePlan(&settings, outside, &plan);
   if (failure.exit_code != 0) return FailStart(settings, failure);
-  if (is_restart_check) {
-    const ConfigReview review = ReviewConfig(plan, "/proc/self/fd/0");
-    std::fputs(review.output.c_str(), stdout);
-    return CheckRestart(plan, outside.base, data_dir, review.exit_code, review.report);
-  }
+  if (is_restart_check) return AnswerRestartCheck(plan, outside.base, data_dir);
   if (settings.wants_config) return PrintConfig(settings, plan);
   failure = PrepareStart(settings, outside, user_umask, &data_dir, &log, &plan);
   if (failure.exit_code != 0) {
     data_dir.Rollback();
     return FailStart(settings, failure, log);
   }
-  log.Export(plan.log_rotation ? &*plan.log_rotation : nullptr);
-  ExportRestartInputs(arguments, settings, outside.base, data_dir);
-  setenv(kLauncherAdoptsVariable, settings.IsOn("adopt-etcd-data") ? "true" : "false", 1);
-  ExportAliases(plan);
-  const int exit_code = BecomeNode(plan, data_dir, argv);
+  const protocol::Start start = {.log_outputs = log.Describe(plan.log_rotation ? &*plan.log_rotation : nullptr),
+                                 .adopts_etcd_data = settings.IsOn("adopt-etcd-data"),
+                                 .launcher = ListRestartInputs(arguments, settings, outside.base)};
+  const int exit_code = BecomeNode(plan, data_dir, start, argv);
   data_dir.Rollback();
   return exit_code;
 }

@@ -133,10 +133,12 @@ std::vector<Member> ChooseMembers(Draft* draft, const Outside& outside, std::str
   return {{draft->name, OwnPeerUrls(*draft, outside.default_address)}};
 }
 
-void TakeToken(Draft* draft, const History& history) {
+void TakeToken(Draft* draft, const Outside& outside) {
+  const History& history = outside.history;
   const std::string_view flag =
       draft->settings.IsGiven("discovery-token") ? "discovery-token" : "initial-cluster-token";
-  const std::string file = draft->plan.data_dir + "/" + kTokenFile;
+  const std::string file =
+      (outside.member_dir.empty() ? MemberDirOf(draft->settings) : outside.member_dir) + "/" + kTokenFile;
   std::string token = draft->settings.Value(flag), source = draft->Source(flag);
   if (!draft->settings.IsGiven(flag) && !history.last_start.token.empty()) token = history.last_start.token;
   if (history.accepted_token.has_value() && *history.accepted_token != token) {
@@ -152,7 +154,7 @@ void TakeToken(Draft* draft, const History& history) {
     draft->toml.Set("transport", "token_file", Quoted(file), "");
 }
 
-// Returns the other names under which the cluster may know each member. See kLauncherAliasesVariable.
+// Returns the other names under which the cluster may know each member. See protocol::Start.
 std::vector<Member> FindAliases(const Outside& outside, const std::vector<Member>& members) {
   constexpr size_t kUrlsMax = 32;  // The kernel's limit for one member.
   std::set<std::string> seen;
@@ -229,7 +231,7 @@ void TakeMembers(Draft* draft, const Outside& outside) {
     draft->toml.Set("cluster.members", member.name, Quoted(member.urls), source);
   }
   draft->SetList("transport", "listen_urls", "listen-peer-urls");
-  TakeToken(draft, history);
+  TakeToken(draft, outside);
 }
 
 }  // namespace keyway::etcd_flags

@@ -1,56 +1,59 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "restart_check.h"
 
+#include <unistd.h>
+
 #include <algorithm>
-#include <cstdio>
-#include <cstdlib>
+#include <print>
 #include <set>
 
-#include "host/common/restart_check.h"
+#include "host/common/channel.h"
+#include "host/common/etcd_layout.h"
+#include "layout/disk_files.h"
 
 namespace keyway::etcd_flags {
 
-void ExportRestartInputs(const std::vector<std::string>& arguments, const Settings& settings,
-                         const base_config::BaseConfig& base, const DataDir& data_dir) {
-  constexpr size_t kArgumentsBytesMax = 64 << 10;  // exec() refuses a variable of 128 KiB.
-  const std::string words = JoinQuotedWords(arguments);
-  if (words.size() > kArgumentsBytesMax) return;
-  std::set<std::string> inputs = {settings.config_file, settings.Value("base-config"),
-                                  data_dir.MemberStampPath()};
-  for (const base_config::Section& section : base.sections) inputs.insert(section.file);
-  inputs.erase("");
-  ::setenv(kLauncherArgumentsVariable, words.c_str(), 1);
-  ::setenv(kLauncherInputsVariable, JoinQuotedWords({inputs.begin(), inputs.end()}).c_str(), 1);
+protocol::LauncherInputs ListRestartInputs(const std::vector<std::string>& arguments,
+                                           const Settings& settings, const base_config::BaseConfig& base) {
+  std::set<std::string> files = {settings.config_file, settings.Value("base-config"),
+                                 DataDirOf(settings) + kEtcdLayoutMark};
+  for (const base_config::Section& section : base.sections) files.insert(section.file);
+  files.erase("");
+  return {arguments, {files.begin(), files.end()}};
 }
 
-bool ImportRestartArguments(std::vector<std::string>* arguments) {
-  const auto recorded = ReadQuotedWords(kLauncherArgumentsVariable);
-  if (std::getenv(kRestartCheckVariable) == nullptr || !recorded) return false;
-  arguments->insert(arguments->end(), recorded->begin(), recorded->end());
+bool ReceiveRestartArguments(std::vector<std::string>* arguments) {
+  const auto descriptor =
+      protocol::ParseDescriptorFlag(arguments->size() == 1 ? arguments->front() : "", protocol::kKeywaydFlag);
+  if (!descriptor) return false;
+  // After a failure the flag stays, and is rejected.
+  const auto inputs =
+      protocol::Channel(protocol::TakeDescriptor(*descriptor), "keywayd").Receive<protocol::LauncherInputs>();
+  if (!inputs.ok()) return false;
+  *arguments = {"--print-config"};
+  arguments->append_range(inputs->arguments);
   return true;
 }
 
-int CheckRestart(const Plan& plan, const base_config::BaseConfig& base, const DataDir& data_dir,
-                 int review_code, const std::string& review_report) {
-  if (plan.needs_discovery_service)
-    return 0;  // The configuration is incomplete until the service has answered.
-  std::string fault = data_dir.CheckContents();
-  if (fault.empty()) fault = data_dir.CheckPlaces(base);
-  if (!fault.empty()) {
-    std::fprintf(stderr, "%s\n", fault.c_str());
-    return 1;
+int AnswerRestartCheck(const Plan& plan, const base_config::BaseConfig& base, const DataDir& data_dir) {
+  protocol::GeneratedConfig generated;
+  if (!plan.needs_discovery_service) {
+    if (const absl::Status status = data_dir.CheckRestart(base); !status.ok()) {
+      std::println(stderr, "{}", std::string(status.message()));
+      return 1;
+    }
+    generated.text = std::string(kConfigHeader) + plan.toml;
+    generated.base_lines.append_range(ListBaseLines(plan));
+    for (const SelfSigned& own : plan.certificates) generated.certificate_folders.push_back(own.folder);
   }
-  bool has_fault = false;
-  for (const std::string& line : Split(review_report, '\n')) {
-    // A start issues its generated certificates again.
-    const auto is_named = [&](const SelfSigned& own) {
-      return line.find(own.folder + "/") != std::string::npos;
-    };
-    if (std::ranges::any_of(plan.certificates, is_named)) continue;
-    std::fprintf(stderr, "%s\n", line.c_str());
-    has_fault = true;
-  }
-  return has_fault ? review_code : 0;
+  return layout::WriteAll(STDOUT_FILENO, protocol::Encode(generated)) ? 0 : 1;
+}
+
+std::map<int64_t, std::string> ListBaseLines(const Plan& plan) {
+  std::map<int64_t, std::string> lines;
+  for (const auto& [number, origin] : plan.base_lines)
+    lines[number + std::ranges::count(kConfigHeader, '\n')] = origin;
+  return lines;
 }
 
 }  // namespace keyway::etcd_flags

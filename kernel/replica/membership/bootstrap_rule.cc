@@ -37,7 +37,7 @@ std::optional<std::string> FindOwnObjection(const CoreConfig& config) {
            "empty "
            "cluster. Check [storage] dir, and that its disk is mounted. To start without the data, delete "
            "the "
-           "file revision-times in the data directory. Then restart this node";
+           "files has-data and revision-times in the data directory or its member/. Then restart this node";
   }
   // With state = "new", the option has no effect on an initial member.
   if (start.is_auto && config.policy.is_read_replica) return "a read replica waits until the cluster exists";

@@ -9,6 +9,7 @@
 
 #include "commands.h"
 #include "layout/disk_files.h"
+#include "offline/restore_place.h"
 #include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl::migrate {
@@ -18,12 +19,9 @@ using std::filesystem::path;
 
 constexpr char kSnapshotName[] = "migration.db";  // It exists beside the store until the copy is complete.
 
-absl::StatusOr<path> FindStore(const RestoreFlags& place) {
-  std::string store;
-  std::string error = CheckPlaceFlags(place);
-  if (error.empty()) error = StorePath(place, &store);
-  if (!error.empty()) return absl::FailedPreconditionError(error);
-  return path(store);
+absl::StatusOr<path> FindStore(const RestoreFlags& flags) {
+  KW_ASSIGN_OR_RETURN(const RestorePlace place, FindRestorePlace(flags));
+  return place.store;
 }
 
 }  // namespace
@@ -59,7 +57,7 @@ absl::Status MakeInitialCopy(Cluster* source, const RestoreFlags& place) {
                                          code.message());
   }
   std::fflush(stdout);
-  const pid_t child = ::fork();  // The child becomes the directory's owner, and lowers its priority.
+  const pid_t child = ::fork();  // The child lowers its priority.
   if (child == 0) {
     RestoreFlags flags = place;
     flags.files = {snapshot};

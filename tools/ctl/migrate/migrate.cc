@@ -132,8 +132,7 @@ absl::Status Restart(Clusters* clusters, const MigrationFlags& flags) {
     return absl::InvalidArgumentError("--config is required: give this member's configuration");
   KW_RETURN_IF_ERROR(CheckOldClusterServes(&clusters->old_side));
   if (!flags.joins) KW_RETURN_IF_ERROR(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
-  KW_ASSIGN_OR_RETURN(const auto directories, FindMemberDirectories(flags.place));
-  KW_ASSIGN_OR_RETURN(const auto kept, SetDataAside(directories));
+  KW_ASSIGN_OR_RETURN(const auto kept, SetDataAside(flags.place));
   if (!kept.empty()) Announce("The earlier data is kept in " + Joined(kept, " and ") + ".");
   if (flags.joins) {
     Announce("This member gets its data from the others when it starts.");

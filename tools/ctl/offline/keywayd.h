@@ -1,55 +1,52 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The server beside this tool, for what the kernel alone can do to a data directory.
+// keywayctl's side of a dialog with keywayd (host/common/protocol.h).
 #pragma once
 
 #include <sys/types.h>
 
-#include <cstdio>
-#include <functional>
-#include <map>
-#include <string>
-#include <string_view>
-#include <utility>
-#include <vector>
+#include <optional>
+
+#include "host/common/channel.h"
+#include "output/progress.h"
 
 namespace keyway::ctl {
 
-// keywayd with a pipe each way; what it logs goes where our own errors go.
+// Records that keywayd has started this process to read a backup, and listens on `descriptor`.
+void ServeKeywayd(int descriptor);
+bool IsStartedByKeywayd();
+
 class Keywayd {
  public:
-  // Each of `variables` is NAME=VALUE, and is added to its environment.
-  explicit Keywayd(std::vector<std::string> variables = {}) : variables_(std::move(variables)) {}
+  Keywayd() = default;
+  // It cancels unfinished work, and waits until keywayd has cleaned up.
   ~Keywayd();
   Keywayd(const Keywayd&) = delete;
   Keywayd& operator=(const Keywayd&) = delete;
 
-  // Returns an error text.
-  std::string Start(std::vector<std::string> words);
-  // The same with a configuration that is in no file.
-  std::string StartWith(const std::string& config, std::vector<std::string> words);
-  // The next line without its end; false at the end of all.
-  bool Read(std::string* out);
-  // So many bytes, whatever they are.
-  bool ReadBytes(char* out, size_t count) { return ::fread_unlocked(out, 1, count, from_) == count; }
-  // What it has said in lines NAME=VALUE.
-  using Said = std::map<std::string, std::vector<std::string>>;
-  // Takes such lines until `end` comes. Returns an error text.
-  std::string ReadUntil(std::string_view end, Said* said);
-  // False if it does not read any more.
-  bool Write(std::string_view bytes);
-  bool Flush() { return std::fflush(to_) == 0; }
-  // Discards its output, and waits until it exits. Returns whether its status is 0.
-  bool Succeeds();
+  // Runs keywayd, whose log goes to standard error, and waits until it has locked the member's files. If keywayd has started
+  // this process, it has chosen the work, and `request` is ignored.
+  absl::StatusOr<protocol::Opened> Open(const protocol::Request& request);
+
+  // Sends Proceed, and shows keywayd's progress until the reply. `phase` is shown before that, unless it is empty.
+  template <typename Reply>
+  absl::StatusOr<Reply> Proceed(std::string_view phase = "", bool accepts_loss = false) {
+    if (!phase.empty()) ShowProgress({.phase = std::string(phase)});
+    channel_->Send(protocol::Proceed{accepts_loss});
+    absl::StatusOr<Reply> reply = channel_->Receive<Reply>();
+    progress_.reset();
+    return reply;
+  }
+
+  protocol::Channel& channel() { return *channel_; }
 
  private:
-  static constexpr int kPipeBytes = 1 << 20;
-  static constexpr size_t kBufferBytes = 256 << 10;
+  void ShowProgress(const protocol::Progress& progress);
 
-  const std::vector<std::string> variables_;
+  std::optional<protocol::Channel> channel_;
   pid_t process_ = 0;
-  std::vector<char> buffers_;  // For both streams.
-  std::FILE *to_ = nullptr, *from_ = nullptr;
+  std::optional<Progress> progress_;
+  bool counts_revisions_ = false;
 };
 
 }  // namespace keyway::ctl

@@ -14,6 +14,8 @@
 #include "keyway/cipher.hpp"
 #include "keyway/key_source.hpp"
 #include "keyway/option.h"
+#include "process/scratch_file.h"
+#include "status/propagate.h"
 
 namespace keyway::ctl {
 namespace {
@@ -72,28 +74,33 @@ void UseKeysOfConfig(const std::string& config_file) { TheKeyState().config_file
 
 void UseKeysOfSection(const base_config::Section& encryption) { TheKeyState().section = encryption; }
 
-std::string AppendEncryptionSection(std::string* config) {
+absl::StatusOr<std::string> ShareMasterKeys() {
   KeyState& state = TheKeyState();
   if (state.key_file.empty() && !state.section) return "";
   const kw_keys* keys = nullptr;
-  if (std::string error = GetMasterKeys(&keys); !error.empty()) return error;
+  if (const std::string error = GetMasterKeys(&keys); !error.empty())
+    return absl::FailedPreconditionError(error);
   if (state.shared_file < 0) {
     std::string text;
     for (size_t i = 0; i < keys->key_count; ++i) text.append(cipher::ToHex(View(keys->keys[i]))).append("\n");
     state.shared_file = ::memfd_create("keyway-keys", 0);
     if (state.shared_file < 0 ||
         ::write(state.shared_file, text.data(), text.size()) != static_cast<ssize_t>(text.size())) {
-      return std::string("memfd_create: ") + std::strerror(errno);
+      return absl::ErrnoToStatus(errno, "memfd_create");
     }
   }
-  config->append("[encryption]\nkey_file = \"/proc/self/fd/")
-      .append(std::to_string(state.shared_file))
-      .append("\"\n");
-  if (!state.section) return "";
-  for (const base_config::Option& option : state.section->options) {
-    if (!option.key.starts_with("key_")) config->append(option.key + " = " + option.literal + "\n");
+  return process::FormatDescriptorPath(state.shared_file);
+}
+
+absl::StatusOr<std::string> FormatEncryptionSection() {
+  KW_ASSIGN_OR_RETURN(const std::string key_file, ShareMasterKeys());
+  if (key_file.empty()) return "";
+  std::string text = "[encryption]\nkey_file = \"" + key_file + "\"\n";
+  if (!TheKeyState().section) return text;
+  for (const base_config::Option& option : TheKeyState().section->options) {
+    if (!option.key.starts_with("key_")) text += option.key + " = " + option.literal + "\n";
   }
-  return "";
+  return text;
 }
 
 }  // namespace keyway::ctl

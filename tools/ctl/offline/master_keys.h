@@ -6,6 +6,7 @@
 
 #include <string>
 
+#include "absl/status/statusor.h"
 #include "backup/read/process_keys.h"
 #include "cli/command.h"
 #include "host/common/base_config.h"
@@ -19,8 +20,10 @@ void UseKeysOfConfig(const std::string& config_file);
 // Does the same for the section [encryption] of a base configuration.
 void UseKeysOfSection(const base_config::Section& encryption);
 
-// Appends the section [encryption] to a configuration for keywayd, if --encryption-key-file or a base section is given.
-// The keys stay in memory, so keywayd can read them as another user, and the flag may name a pipe. Returns an error text.
-std::string AppendEncryptionSection(std::string* config);
+// Returns a path at which keywayd finds the keys of --encryption-key-file or of a base section, or nothing without those. The
+// keys stay in memory, so keywayd can read them as another user, and the flag may name a pipe.
+absl::StatusOr<std::string> ShareMasterKeys();
+// Returns the section [encryption] with that path, or nothing.
+absl::StatusOr<std::string> FormatEncryptionSection();
 
 }  // namespace keyway::ctl

@@ -1,28 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // member recover: a member that is stopped begins a new cluster alone, with what it has. The kernel alone can
-// apply the entries of a log, so `keywayd --recover` does it (host/data/recover.h has what both say to each
-// other), as the user whose data it is; this asks, and tells.
+// apply the entries of a log, so keywayd does it (host/data/recover.h), as the user whose data it is; this asks, and
+// tells.
 #include <unistd.h>
 
 #include <cstdio>
 #include <cstring>
+#include <format>
 #include <future>
 #include <tuple>
 
 #include "commands.h"
 #include "client/http_get.h"
+#include "host/common/etcd_layout.h"
 #include "output/json.h"
 #include "keyway/owner.hpp"
 #include "host/common/member_summary.h"
 #include "offline/backup_destination.h"
 #include "offline/keywayd.h"
 #include "offline/master_keys.h"
-#include "offline/member_files.h"
 #include "output/output.h"
-#include "output/progress.h"
 #include "offline/recovery_report.h"
 #include "client/socket.h"
+#include "status/propagate.h"
 
 namespace keyway::ctl {
 namespace {
@@ -35,66 +36,38 @@ struct RecoverFlags {
   bool yes = false, is_dry_run = false, is_forced = false, accepts_loss = false;
 };
 
-// `keywayd --recover`.
-class Recovery {
- public:
-  // `data_directory`, unless it is empty, replaces that of the configuration.
-  std::string Start(const RecoverFlags& flags, const std::string& data_directory) {
-    const std::string& config_file = flags.config_file;
-    std::string error, text, store;
-    if (config_file.empty()) {
-      error = ConfigOfDirectory(data_directory, &text);
-      store = data_directory + "/storage";
-    } else if (::geteuid() == 0) {
-      const auto member = ReadMemberSummary(config_file, data_directory);
-      if (!member.ok()) return MessageOf(member.status());
-      store = member->store_dir.empty() ? member->data_dir : member->store_dir;
-    }
-    if (error.empty()) error = BecomeOwnerOf(store);
-    if (!error.empty()) return error;
-    std::vector<std::string> words = {"--recover", "--log-level", "error"};
-    if (!flags.peer_urls.empty()) words.insert(words.end(), {"--peer-urls", flags.peer_urls});
-    if (flags.is_forced || flags.is_dry_run) words.push_back("--force");
-    if (config_file.empty()) return keywayd_.StartWith(text, std::move(words));
-    words.insert(words.end(), {"--config", config_file});
-    if (!data_directory.empty()) words.push_back("--data-dir=" + data_directory);
-    return keywayd_.Start(std::move(words));
+using protocol::RecoveryPlan;
+
+// `data_directory`, unless it is empty, replaces that of the configuration.
+absl::StatusOr<RecoveryPlan> PlanRecovery(const RecoverFlags& flags, const std::string& data_directory, Keywayd* keywayd) {
+  protocol::Request request = {.config_file = flags.config_file, .data_dir = data_directory};
+  request.work = protocol::Recover{SplitCommas(flags.peer_urls), flags.is_forced || flags.is_dry_run};
+  std::string store = FindMemberDirectory(data_directory) + "/storage";
+  if (flags.config_file.empty()) {
+    KW_ASSIGN_OR_RETURN(request.key_file, ShareMasterKeys());
+  } else if (::geteuid() == 0) {
+    KW_ASSIGN_OR_RETURN(const auto member, ReadMemberSummary(flags.config_file, data_directory));
+    store = member.store_dir.empty() ? member.data_dir : member.store_dir;
   }
-
-  std::string ReadUntil(std::string_view end) {
-    Progress progress;
-    progress.Report(end == "ready" ? "checking the store" : "recovering");
-    return keywayd_.ReadUntil(end, &said_);
-  }
-  uint64_t Number(const std::string& name) { return std::strtoull(One(name).c_str(), nullptr, 10); }
-  uint64_t Id(const std::string& name) { return std::strtoull(One(name).c_str(), nullptr, 16); }
-  const std::vector<std::string>& Said(const std::string& name) { return said_[name]; }
-  std::string One(const std::string& name) { return said_[name].empty() ? "" : said_[name][0]; }
-
-  const Keywayd::Said& said() const { return said_; }
-
-  void Confirm(bool accepts_loss) {
-    keywayd_.Write(accepts_loss ? "yes, accept data loss\n" : "yes\n");
-    keywayd_.Flush();
-  }
-
- private:
-  Keywayd keywayd_;
-  Keywayd::Said said_;
-};
+  // The configuration may name a key command, which the comparison with the backup runs. keywayd explains a missing store.
+  const std::string error = ::access(store.c_str(), F_OK) == 0 ? BecomeOwnerOf(store) : "";
+  if (!error.empty()) return absl::PermissionDeniedError(error);
+  KW_RETURN_IF_ERROR(keywayd->Open(request).status());
+  return keywayd->Proceed<RecoveryPlan>("checking the store");
+}
 
 // Compares the member with a backup of its own history that ends at revision `saved`.
-std::string NameSmallerLoss(Recovery* plan, int64_t saved) {
-  const int64_t ahead = static_cast<int64_t>(plan->Number("revision")) - saved;
-  const std::string lead = FormatCount(std::to_string(std::abs(ahead)), "revision", "revisions") + " more";
-  const bool is_damaged = plan->Number("is_damaged") != 0;
+std::string NameSmallerLoss(const RecoveryPlan& plan, int64_t saved) {
+  const int64_t ahead = plan.revision - saved;
+  const std::string lead = FormatCount(static_cast<uint64_t>(std::abs(ahead)), "revision", "revisions") + " more";
+  const bool is_damaged = plan.loss.is_damaged;
   if (ahead < 0 || (ahead == 0 && is_damaged)) {
     return "Restoring the backup loses less: " + (ahead < 0 ? "it has " + lead : "this member is damaged") +
            ". Check it with `keywayctl snapshot verify`, and keep this member's data until the restore has succeeded.";
   }
   if (is_damaged) return "This member has " + lead + ", but it is damaged. Weigh them against its lost keys.";
   const std::string verdict = "Recovering this member loses " + (ahead == 0 ? "no more." : "less: it has " + lead + ".");
-  if (static_cast<uint64_t>(ahead) >= plan->Number("unconfirmed_entries")) return verdict;
+  if (static_cast<uint64_t>(ahead) >= plan.unconfirmed_entries) return verdict;
   return verdict + " But if the other members went on without it, they may have replaced its last entries. Then restore the backup.";
 }
 
@@ -103,55 +76,62 @@ struct BackupComparison {
   std::string advice;
 };
 
-BackupComparison CompareWithBackup(const Context& context, const RecoverFlags& flags, Recovery* plan) {
+BackupComparison CompareWithBackup(const Context& context, const RecoverFlags& flags, const RecoveryPlan& plan) {
   UseKeysOfConfig(flags.config_file);
   const auto destination =
       ReadBackupDestination(flags.config_file, flags.data_directories.empty() ? "" : flags.data_directories[0]);
   const absl::StatusOr<int64_t> saved =
-      destination.ok() ? QueryRestorableRevision(*destination, plan->Id("old_cluster"), plan->Id("old_history"),
+      destination.ok() ? QueryRestorableRevision(*destination, plan.old_cluster_id, plan.old_history_id,
                                                  context.command_timeout)
                        : absl::StatusOr<int64_t>(destination.status());
   if (!saved.ok()) {
     return {.advice = "A backup may lose less, but it could not be compared: " + MessageOf(saved.status()) +
-                      ". Look for revisions above " + plan->One("revision") +
+                      ". Look for revisions above " + std::to_string(plan.revision) +
                       " with `keywayctl snapshot list FOLDER --ranges`."};
   }
   return {*saved, "The backup in " + destination->where + " reaches revision " + std::to_string(*saved) + ". " +
                       NameSmallerLoss(plan, *saved)};
 }
 
-Json AsJson(Recovery* plan, const BackupComparison& backup) {
-  Json json;
-  for (const char* text : {"name", "old_cluster", "old_member", "cluster", "member"})
-    json[text] = plan->One(text);
-  for (const char* number : {"revision", "next_revision", "term", "index", "keys", "leases", "revisions",
-                             "keys_lost", "revisions_lost", "log_entries_lost"}) {
-    json[number] = plan->Number(number);
-  }
-  json["is_damaged"] = plan->Number("is_damaged") != 0;
-  json["loses_most"] = !ExplainRefusedLoss(plan->said()).empty();
-  json["peer_urls"] = plan->Said("peer_url");
-  json["notes"] = plan->Said("note");
-  json["backup_revision"] = backup.revision;
-  json["backup_advice"] = backup.advice;
-  return json;
+Json AsJson(const RecoveryPlan& plan, const BackupComparison& backup) {
+  return {{"name", plan.name},
+          {"old_cluster", HexId(plan.old_cluster_id)},
+          {"old_member", HexId(plan.old_member_id)},
+          {"cluster", HexId(plan.cluster_id)},
+          {"member", HexId(plan.member_id)},
+          {"revision", plan.revision},
+          {"next_revision", plan.next_revision},
+          {"term", plan.term},
+          {"index", plan.index},
+          {"keys", plan.keys},
+          {"leases", plan.leases},
+          {"users_roles_and_rules", plan.users_roles_and_rules},  // tools/ctl/setup/install.sh reads it.
+          {"revisions", plan.revisions},
+          {"keys_lost", plan.loss.keys},
+          {"revisions_lost", plan.loss.revisions},
+          {"log_entries_lost", plan.loss.log_entries},
+          {"is_damaged", plan.loss.is_damaged},
+          {"loses_most", plan.LosesMost()},
+          {"peer_urls", plan.peer_urls},
+          {"notes", plan.notes},
+          {"backup_revision", backup.revision},
+          {"backup_advice", backup.advice}};
 }
 
-void ExplainWhatItHas(Recovery* plan, const BackupComparison& backup) {
-  const std::string name = plan->One("name").empty() ? "This member" : plan->One("name");
-  PrintLine(name + " (" + plan->One("old_member") + ") holds revision " + plan->One("revision") + ": " +
-            plan->One("keys") + " keys, " + plan->One("leases") + " leases; last entry: term " +
-            plan->One("term") + ", index " + plan->One("index") + ".");
-  PrintLine(DescribeLoss(plan->said()));
-  for (const std::string& note : plan->Said("note")) PrintLine(" - " + note);
+void ExplainWhatItHas(const RecoveryPlan& plan, const BackupComparison& backup) {
+  PrintLine(std::format("{} ({:x}) holds revision {}: {} keys, {} leases; last entry: term {}, index {}.",
+                        plan.name.empty() ? "This member" : plan.name, plan.old_member_id, plan.revision, plan.keys,
+                        plan.leases, plan.term, plan.index));
+  PrintLine(DescribeLoss(plan));
+  for (const std::string& note : plan.notes) PrintLine(" - " + note);
   PrintLine(backup.advice);
 }
 
-void Explain(Recovery* plan, const BackupComparison& backup) {
+void Explain(const RecoveryPlan& plan, const BackupComparison& backup) {
   ExplainWhatItHas(plan, backup);
-  PrintLine("It would become the only member of a new cluster, at " + Joined(plan->Said("peer_url")) +
-            ". The next write gets revision " + plan->One("next_revision") + ".");
-  if (plan->Number("next_revision") != plan->Number("revision") + 1) {
+  PrintLine("It would become the only member of a new cluster, at " + Joined(plan.peer_urls) +
+            ". The next write gets revision " + std::to_string(plan.next_revision) + ".");
+  if (plan.next_revision != plan.revision + 1) {
     PrintLine("The history is compacted at that point, so clients must read and watch again from there.");
   }
 }
@@ -163,24 +143,22 @@ int Compare(const Context& context, const RecoverFlags& flags) {
   std::string latest, cluster;
   std::tuple<bool, uint64_t, uint64_t> last_of_latest;
   for (const std::string& directory : flags.data_directories) {
-    Recovery recovery;
-    std::string error = recovery.Start(flags, directory);
-    if (error.empty()) error = recovery.ReadUntil("ready");
-    if (!error.empty()) return Fail(kError, directory + ": " + error);
-    if (!cluster.empty() && cluster != recovery.One("old_cluster")) {
-      return Fail(kError, directory + " belongs to cluster " + recovery.One("old_cluster") + " and " +
+    Keywayd keywayd;
+    const absl::StatusOr<RecoveryPlan> plan = PlanRecovery(flags, directory, &keywayd);
+    if (!plan.ok()) return Fail(kError, directory + ": " + MessageOf(plan.status()));
+    if (!cluster.empty() && cluster != HexId(plan->old_cluster_id)) {
+      return Fail(kError, directory + " belongs to cluster " + HexId(plan->old_cluster_id) + " and " +
                               latest + " to cluster " + cluster + ", so they cannot be compared");
     }
-    cluster = recovery.One("old_cluster");
-    const bool keeps_most = ExplainRefusedLoss(recovery.said()).empty();
-    const std::tuple last(keeps_most, recovery.Number("term"), recovery.Number("index"));
+    cluster = HexId(plan->old_cluster_id);
+    const std::tuple last(!plan->LosesMost(), plan->term, plan->index);
     if (latest.empty() || last > last_of_latest) std::tie(latest, last_of_latest) = std::tie(directory, last);
-    const BackupComparison backup = CompareWithBackup(context, flags, &recovery);
-    all.push_back(AsJson(&recovery, backup));
+    const BackupComparison backup = CompareWithBackup(context, flags, *plan);
+    all.push_back(AsJson(*plan, backup));
     all.back()["data_dir"] = directory;
     if (context.flags.is_json()) continue;
     Print(directory + ": ");
-    ExplainWhatItHas(&recovery, backup);
+    ExplainWhatItHas(*plan, backup);
   }
   for (Json& one : all) one["is_latest"] = one["data_dir"] == latest;
   context.flags.is_json() ? PrintJson(all)
@@ -245,14 +223,13 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
                 "only one member can be recovered. Add --dry-run to find the one with the newest data");
   }
   if (directories.size() > 1) return Compare(context, flags);
-  Recovery recovery;
-  std::string error = recovery.Start(flags, directories.empty() ? "" : directories[0]);
-  if (error.empty()) error = recovery.ReadUntil("ready");
-  if (!error.empty()) return Fail(kError, error);
-  const BackupComparison backup = CompareWithBackup(context, flags, &recovery);
-  context.flags.is_json() ? PrintJson(AsJson(&recovery, backup)) : Explain(&recovery, backup);
-  const std::string serving = FindServing(context, recovery.Said("other_url"));
-  const std::string loss = flags.accepts_loss ? "" : ExplainRefusedLoss(recovery.said());
+  Keywayd keywayd;
+  const absl::StatusOr<RecoveryPlan> plan = PlanRecovery(flags, directories.empty() ? "" : directories[0], &keywayd);
+  if (!plan.ok()) return Fail(kError, MessageOf(plan.status()));
+  const BackupComparison backup = CompareWithBackup(context, flags, *plan);
+  context.flags.is_json() ? PrintJson(AsJson(*plan, backup)) : Explain(*plan, backup);
+  const std::string serving = FindServing(context, plan->other_urls);
+  const std::string loss = plan->LosesMost() && !flags.accepts_loss ? plan->ExplainLoss() : "";
   if (flags.is_dry_run) {
     if (!loss.empty()) std::fprintf(stderr, "Warning: %s\n", loss.c_str());
     if (!serving.empty()) std::fprintf(stderr, "Warning: %s\n", serving.c_str());
@@ -268,11 +245,10 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
     return Fail(kError, serving + ". To recover it anyway, add --force");
   if (!flags.yes && !IsWanted())
     return Fail(kError, "nothing was changed. To confirm, type yes or add --yes");
-  recovery.Confirm(flags.accepts_loss);
-  error = recovery.ReadUntil("done");
-  if (!error.empty()) return Fail(kError, error);
+  const auto recovered = keywayd.Proceed<protocol::Recovered>("recovering", flags.accepts_loss);
+  if (!recovered.ok()) return Fail(kError, MessageOf(recovered.status()));
   if (context.flags.is_json()) return kOk;
-  if (const std::string damaged = recovery.One("damaged_store"); !damaged.empty()) {
+  if (const std::string& damaged = recovered->damaged_store; !damaged.empty()) {
     PrintLine("The damaged store was moved to " + damaged + ". Keep it until you have checked the data.");
   }
   PrintLine(

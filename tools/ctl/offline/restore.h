@@ -41,10 +41,6 @@ struct RestoreFlags {
 void AddPlaceFlags(Command* command, RestoreFlags* flags);
 // Whether they say enough. Returns an error text.
 std::string CheckPlaceFlags(const RestoreFlags& flags);
-// Where the store will be. An error text, or nothing and `out`.
-std::string StorePath(const RestoreFlags& flags, std::string* out);
-// Finds the directory of the log if there is no --config. Returns an error text.
-std::string FindLogPath(const RestoreFlags& flags, std::string* out);
 // Members without data join whoever has some only if their configuration says that there is a cluster. Returns an error text.
 std::string CheckState(const RestoreFlags& flags);
 
@@ -61,7 +57,7 @@ bool EncryptsRestoredData(const RestoreFlags& flags, bool has_key_file);
 // Selects the master keys that apply without --encryption-key-file. Returns an error text.
 std::string ChooseKeys(const RestoreFlags& flags);
 
-// Returns the exit code. This process may have become the owner of the directory then.
+// Returns the exit code.
 int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum checksum);
 
 }  // namespace keyway::ctl

@@ -8,14 +8,20 @@
 #include <algorithm>
 #include <cstdio>
 #include <cstring>
+#include <map>
+#include <set>
 #include <string_view>
 
-#include "host/common/directory_swap.h"
+#include "host/common/etcd_layout.h"
+#include "host/common/installation.h"
 #include "host/common/member_summary.h"
-#include "keyway/directory.hpp"
 #include "keyway/owner.hpp"
 #include "keyway/trust.hpp"
 #include "layout/disk_files.h"
+#include "offline/keywayd.h"
+#include "offline/master_keys.h"
+#include "output/json.h"
+#include "status/propagate.h"
 
 namespace keyway::ctl {
 namespace {
@@ -59,8 +65,7 @@ std::string CreateForOwnerOf(const fs::path& model, const fs::path& directory,
   return is_created ? "" : explain(std::strerror(errno));
 }
 
-}  // namespace
-
+// The owner of `path` gets all that the backup has. Returns an error text.
 std::string CheckOwnerIsIntended(const fs::path& path) {
   struct stat parent = {};
   return WalkPath(path, [&](const std::string& place, const struct stat& info) {
@@ -74,103 +79,117 @@ std::string CheckOwnerIsIntended(const fs::path& path) {
   });
 }
 
-absl::StatusOr<MemberDirectories> FindMemberDirectories(const RestoreFlags& flags) {
-  if (!flags.config_file.empty()) {
-    const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
-    if (!member.ok()) return member.status();
-    return MemberDirectories{member->data_dir, member->store_dir, member->log_dir};
-  }
-  std::string store, log;
-  std::string error = CheckPlaceFlags(flags);
-  if (error.empty()) error = StorePath(flags, &store);
-  if (error.empty()) error = FindLogPath(flags, &log);
-  if (!error.empty()) return absl::FailedPreconditionError(error);
-  return MemberDirectories{flags.data_directory, store, log};
+}  // namespace
+
+absl::StatusOr<base_config::BaseConfig> LoadRestoreBase(const RestoreFlags& flags) {
+  const char* const variable = std::getenv(base_config::kPathVariable);
+  const std::string file = flags.base_file.empty() && variable != nullptr ? variable : flags.base_file;
+  base_config::BaseConfig base;
+  if (flags.config_file.empty()) KW_RETURN_IF_ERROR(base_config::Load(FindInstallationRoot(), file, &base));
+  return base;
 }
 
-std::string TakePlace(fs::path store, const MemberDirectories& directories, const RestoreFlags& flags) {
+absl::StatusOr<RestorePlace> FindRestorePlace(const RestoreFlags& flags) {
+  if (const std::string error = CheckPlaceFlags(flags); !error.empty())
+    return absl::InvalidArgumentError(error);
+  if (!flags.config_file.empty()) {
+    KW_ASSIGN_OR_RETURN(MemberSummary member, ReadMemberSummary(flags.config_file, flags.data_directory));
+    member.needed_files.push_back(flags.config_file);
+    return RestorePlace{member.data_dir, member.store_dir.empty() ? member.data_dir : member.store_dir,
+                        member.log_dir, member.needed_files};
+  }
+  KW_ASSIGN_OR_RETURN(const auto base, LoadRestoreBase(flags));
+  const auto find = [&](const std::string& kind) {
+    const std::string given = base.Find(kind) == nullptr ? "" : base.Find(kind)->GetText("dir");
+    return given.empty()
+               ? FindMemberDirectory(flags.data_directory, /*prefers_etcd_layout=*/true) + "/" + kind
+               : given;
+  };
+  return RestorePlace{flags.data_directory, find("storage"),
+                      flags.log_directory.empty() ? find("log") : flags.log_directory};
+}
+
+absl::StatusOr<protocol::Request> MakeMemberRequest(const RestoreFlags& flags) {
+  if (!flags.config_file.empty())
+    return protocol::Request{.config_file = flags.config_file, .data_dir = flags.data_directory};
+  const auto given = [](const std::string& text, const char* standard) {
+    return text.empty() ? standard : text;
+  };
+  std::map<std::string, std::vector<std::string>> members;
+  for (const std::string& member : SplitCommas(given(flags.cluster, "default=http://localhost:2380"))) {
+    const size_t equals = member.find('=');
+    if (equals == std::string::npos)
+      return absl::InvalidArgumentError("--initial-cluster: \"" + member + "\" is not NAME=URL");
+    members[member.substr(0, equals)].push_back(member.substr(equals + 1));
+  }
+  const std::string name = given(flags.name, "default");
+  if (!members.contains(name))
+    return absl::InvalidArgumentError("--initial-cluster has no member \"" + name +
+                                      "\": add it, or correct --name");
+  const std::set urls(std::from_range, SplitCommas(flags.peer_urls));
+  if (!urls.empty() && urls != std::set(std::from_range, members[name])) {
+    return absl::InvalidArgumentError("--initial-advertise-peer-urls has " + flags.peer_urls +
+                                      ", which differs from the URLs in --initial-cluster for \"" + name +
+                                      "\"");
+  }
+  std::string text = "[node]\nname = " + Json(name).dump() +
+                     "\n[cluster]\ntoken = " + Json(given(flags.token, "keyway-cluster")).dump() +
+                     "\n[cluster.members]\n";
+  for (const auto& [member, its_urls] : members)
+    text += Json(member).dump() + " = " + Json(its_urls).dump() + "\n";
+  KW_ASSIGN_OR_RETURN(const auto base, LoadRestoreBase(flags));
+  text += base.FormatDataSection("storage", "") + base.FormatDataSection("log", flags.log_directory);
+  // This section permits https:// peer URLs. A restore does not load its plugin, and so needs no certificates.
+  text += "[[auth]]\nplugin = \"auth-mtls\"\n";
+  KW_ASSIGN_OR_RETURN(const std::string encryption, FormatEncryptionSection());
+  return protocol::Request{.config_text = text + encryption, .data_dir = flags.data_directory};
+}
+
+absl::Status ChooseOwner(const RestorePlace& place, protocol::Request* request) {
   std::error_code code;
-  const fs::path data_directory = store.parent_path();
-  for (store = fs::absolute(store, code); !fs::exists(store, code) && store.has_relative_path();) {
-    store = store.parent_path();
-  }
-  std::string fault = CheckOwnerIsIntended(store);
-  if (!fault.empty() || ::geteuid() != 0) return fault;
+  fs::path model = fs::absolute(place.store, code);
+  while (!fs::exists(model, code) && model.has_relative_path()) model = model.parent_path();
+  std::string fault = CheckOwnerIsIntended(model);
   // A store that is still to be created on a disk of root belongs to the owner of the data directory.
-  if (!fs::exists(directories.store, code) && FindOwnerId(store) == 0 && FindOwnerId(directories.data) != 0) {
-    store = fs::absolute(directories.data, code);
-    if (fault = CheckOwnerIsIntended(store); !fault.empty()) return fault;
+  if (fault.empty() && !fs::exists(place.store, code) && FindOwnerId(model) == 0 &&
+      FindOwnerId(place.data) != 0) {
+    model = fs::absolute(place.data, code);
+    fault = CheckOwnerIsIntended(model);
   }
-  for (const fs::path& directory : {directories.store, directories.log}) {
-    if (fault = CreateForOwnerOf(store, directory, flags.config_file); !fault.empty()) return fault;
+  // A new data directory beside an existing store belongs to the store's owner too.
+  for (const fs::path& directory : {place.data, place.store, place.log}) {
+    if (fault.empty() && ::geteuid() == 0) fault = CreateForOwnerOf(model, directory, request->config_file);
   }
-  std::vector<std::string> needed = {store};
-  if (!flags.config_file.empty()) {
-    const auto member = ReadMemberSummary(flags.config_file, flags.data_directory);
-    if (!member.ok()) return MessageOf(member.status());
-    needed.push_back(flags.config_file);
-    needed.insert(needed.end(), member->needed_files.begin(), member->needed_files.end());
-  }
-  const bool needs_root =
-      !std::ranges::all_of(needed, [&](const std::string& file) { return OwnerCanRead(store, file); });
-  if (!needs_root) return BecomeOwnerOf(store);
-  if (std::string link_fault = FaultOfLinks(data_directory / "member"); !link_fault.empty())
-    return link_fault;
-  CreateFilesAsOwnerOf(store);
-  // keywayd acts as this directory's owner. It reports a missing directory, but cannot see a failed fsync.
-  if (MakeDirectories(data_directory) != EIO) return "";
-  return "cannot create " + data_directory.string() + ": " + std::strerror(EIO);
+  if (!fault.empty()) return absl::PermissionDeniedError(fault);
+  const auto is_readable = [&](const std::string& file) { return OwnerCanRead(model, file); };
+  request->owner_path = model;
+  request->keeps_root_rights = !is_readable(model) || !std::ranges::all_of(place.needed_files, is_readable);
+  return absl::OkStatus();
 }
 
-absl::StatusOr<std::vector<std::string>> SetDataAside(const MemberDirectories& directories) {
-  const auto& [data, store, log] = directories;
-  if (store.empty() || log.empty()) {
-    return absl::FailedPreconditionError(
-        "the [storage] or [log] plugin has no option `dir`, so its data cannot be set aside");
-  }
-  DirectorySwap swap({{"storage", store, ""}, {"log", log, ""}}, data);
-  absl::Status status = swap.CleanUp();
-  if (!status.ok()) return status;
-  std::error_code store_code, log_code;
-  const bool is_empty = layout::ListPluginEntries(store, &store_code).empty() &&
-                        layout::ListPluginEntries(log, &log_code).empty() && !store_code && !log_code;
-  if (is_empty) return std::vector<std::string>();
-  status = swap.LockOldFiles();
-  if (status.ok()) status = swap.Begin({});
-  if (status.ok()) {
-    status = swap.Commit(
-        {.command = "keywayctl migrate restart", .keeps_old_files = true, .takes_all_files = true});
-  }
-  if (!status.ok()) return status;
-  return swap.ListKeptPaths();
+absl::StatusOr<std::vector<std::string>> SetDataAside(const RestoreFlags& flags) {
+  KW_RETURN_IF_ERROR(FindRestorePlace(flags).status());
+  KW_ASSIGN_OR_RETURN(protocol::Request request, MakeMemberRequest(flags));
+  request.work = protocol::SetAside{};
+  Keywayd keywayd;
+  KW_RETURN_IF_ERROR(keywayd.Open(request).status());
+  KW_ASSIGN_OR_RETURN(protocol::KeptData kept, keywayd.Proceed<protocol::KeptData>());
+  return std::move(kept.paths);
 }
 
-void DeleteAbandonedDownloads(const fs::path& store) {
-  constexpr std::string_view kPrefix = "keyway-backup-",
-                             kRandomPart = "XXXXXX";  // See TemporaryFile::Make().
-  for (const fs::path& file : layout::ListEntries(store, kPrefix)) {
-    if (file.filename().string().size() == kPrefix.size() + kRandomPart.size()) ::unlink(file.c_str());
+void ReportKeptData(const protocol::KeptData& kept) {
+  if (!kept.paths.empty()) {
+    std::fprintf(
+        stderr, "Note: the data that this run has replaced is now in %s.%s\n",
+        doctor::Joined(kept.paths, " and ").c_str(),
+        kept.earlier_paths.empty() ? " It may be the only copy of the writes that the backup lacks." : "");
   }
-}
-
-void ReportKeptData(const MemberDirectories& directories, const std::vector<std::string>& kept) {
-  std::vector<std::string> older;
-  for (const fs::path& directory : {directories.store, directories.log}) {
-    for (const fs::path& path : ListKeptDirectories(directory)) {
-      if (kept.empty() || path.filename() != fs::path(kept.front()).filename()) older.push_back(path);
-    }
-  }
-  if (!kept.empty()) {
-    std::fprintf(stderr, "Note: the data that this run has replaced is now in %s.%s\n",
-                 doctor::Joined(kept, " and ").c_str(),
-                 older.empty() ? " It may be the only copy of the writes that the backup lacks." : "");
-  }
-  if (older.empty()) return;
+  if (kept.earlier_paths.empty()) return;
   std::fprintf(
       stderr,
       "Note: data that was set aside before is in %s. If you have repeated the restore, the writes that "
       "the backup lacks are there. Each removed-N directory may be the only copy of some writes.\n",
-      doctor::Joined(older, ", ").c_str());
+      doctor::Joined(kept.earlier_paths, ", ").c_str());
 }
 
 }  // namespace keyway::ctl

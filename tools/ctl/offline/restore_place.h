@@ -1,39 +1,37 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Prepares the directories into which a restore writes.
+// Tells keywayd into which member's directories a restore writes, and in whose name.
 #pragma once
 
 #include <filesystem>
-#include <string>
-#include <vector>
 
 #include "absl/status/statusor.h"
+#include "host/common/base_config.h"
+#include "host/common/protocol.h"
 #include "offline/restore.h"
 
 namespace keyway::ctl {
 
-struct MemberDirectories {
+// Reads the same base as keyway-etcd, so that it can start the restored member. With --config, the result is empty.
+absl::StatusOr<base_config::BaseConfig> LoadRestoreBase(const RestoreFlags& flags);
+
+struct RestorePlace {
   std::filesystem::path data;
-  std::filesystem::path store, log;  // Each is empty if its plugin has no option `dir`.
+  std::filesystem::path store, log;       // If a plugin has no option `dir`, they are `data` and empty.
+  std::vector<std::string> needed_files;  // keywayd reads these.
 };
+absl::StatusOr<RestorePlace> FindRestorePlace(const RestoreFlags& flags);
 
-// The owner of `path` gets all that the backup has. Returns an error text.
-std::string CheckOwnerIsIntended(const std::filesystem::path& path);
+// Returns a request without its work. Its configuration is that of --config, or the one that etcdutl's flags stand for.
+absl::StatusOr<protocol::Request> MakeMemberRequest(const RestoreFlags& flags);
 
-absl::StatusOr<MemberDirectories> FindMemberDirectories(const RestoreFlags& flags);
-
-// Makes this process the user who has to own the store. The threads for the checksum and the progress may be running, but
-// they create no files. Returns an error text.
-std::string TakePlace(std::filesystem::path store, const MemberDirectories& directories,
-                      const RestoreFlags& flags);
+// Chooses the user who has to own the new store, if root runs the restore. Call it while there is one thread.
+absl::Status ChooseOwner(const RestorePlace& place, protocol::Request* request);
 
 // Moves a stopped member's store and log into subdirectories that it ignores, and returns their paths.
-absl::StatusOr<std::vector<std::string>> SetDataAside(const MemberDirectories& directories);
+absl::StatusOr<std::vector<std::string>> SetDataAside(const RestoreFlags& flags);
 
-// Deletes the downloads that an interrupted restore has left in the store's directory.
-void DeleteAbandonedDownloads(const std::filesystem::path& store);
-
-// Tells the operator where the earlier data is. A restore has just moved it to `kept`, which may be empty.
-void ReportKeptData(const MemberDirectories& directories, const std::vector<std::string>& kept);
+// Tells the operator where the earlier data is.
+void ReportKeptData(const protocol::KeptData& kept);
 
 }  // namespace keyway::ctl

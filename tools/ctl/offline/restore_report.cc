@@ -106,19 +106,19 @@ std::string DescribePrefixCopy(const PrefixCopy& copy, const BackupState& state)
 }  // namespace
 
 void ReportRestore(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
-                   const FoundBackup& found, Keywayd::Said said) {
+                   const FoundBackup& found, const protocol::Restored& restored) {
   const int64_t revision = found.state->revision();
-  const std::string cluster = said["cluster"].empty() ? "" : said["cluster"].front();
+  const std::string cluster = HexId(restored.cluster_id);
   if (context.flags.is_json()) {
     Json json = {{"revision", revision + flags.bump},
                  {"sourceRevision", revision},
                  {"clusterId", cluster},
-                 {"voters", said["voter"]}};
+                 {"voters", restored.voters}};
     AddRestoreSource(found, &json);
     AddPrefixCopy(maybe_copy, *found.state, &json);
     return PrintJson(json);
   }
-  const std::string voters = Joined(said["voter"], ", ");
+  const std::string voters = Joined(restored.voters, ", ");
   std::string text = "Restored up to revision " + std::to_string(revision);
   if (flags.bump != 0) {
     text += flags.is_bump_default ? ". The default bump raised it to " : ", and bumped it to ";

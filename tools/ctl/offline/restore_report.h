@@ -5,14 +5,13 @@
 
 #include "backup/read/backup_search.h"
 #include "cli/context.h"
-#include "offline/keywayd.h"
+#include "host/common/protocol.h"
 #include "offline/restore.h"
 
 namespace keyway::ctl {
 
-// `said` has the new cluster's ID and voters.
 void ReportRestore(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy,
-                   const FoundBackup& found, Keywayd::Said said);
+                   const FoundBackup& found, const protocol::Restored& restored);
 
 // Prints what a restore would create.
 void ReportDryRun(const Context& context, const RestoreFlags& flags, const PrefixCopy* maybe_copy,

@@ -238,9 +238,8 @@ has_recorded_write() {
 # Succeeds only if keywayd reads all data of the stopped node in the directory $1, and finds no writes in it.
 is_untouched() {
   for file in "$1"/storage/removed-* "$1"/log/removed-*; do [ ! -e "$file" ] || return 1; done
-  # Without a confirmation on its input, a recovery only prints what the node holds.
-  [ "$(keywayd --config "$config" --data-dir "$1" --recover < /dev/null 2> /dev/null |
-    grep -cxE 'revision=1|leases=0|users_roles_and_rules=0|is_damaged=0')" = 4 ]
+  [ "$(keywayctl member recover --config "$config" --data-dir "$1" --dry-run --write-out=json 2> /dev/null |
+    tr -d ' {}' | tr , '\n' | grep -cxE '"revision":1|"leases":0|"users_roles_and_rules":0|"is_damaged":false')" = 4 ]
 }
 
 # Stops the packaged node and deletes its empty store, beside which an encrypted member would not start. It fails if the

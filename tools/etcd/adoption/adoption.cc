@@ -20,11 +20,9 @@ absl::Status AdoptEtcdData(const Settings& settings, const Outside& outside, con
   const bool is_requested = settings.IsOn("adopt-etcd-data") && data_dir.HoldsEtcdData();
   if (status.ok() && record.phase == AdoptionPhase::kFinished && files.LacksDatabaseLink() &&
       !data_dir.HoldsEtcdData()) {
-    data_dir.ActAsOwner();
     return files.LinkDatabase();
   }
   if (!status.ok() || (!is_committed && !is_requested)) return status;
-  data_dir.ActAsOwner();
   if (is_committed) {
     AdoptionAttempt(settings, files, &record).RepeatCommitEvent(outside, prepare, log);
     return files.Finish(record);

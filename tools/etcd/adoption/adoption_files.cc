@@ -11,8 +11,9 @@
 #include "absl/strings/str_cat.h"
 #include "adoption/report_json.h"
 #include "data_dir.h"
+#include "host/common/etcd_layout.h"
+#include "host/common/file_status.h"
 #include "keyway/files.hpp"
-#include "keyway/replace_file.hpp"
 #include "keyway/trust.hpp"
 #include "layout/disk_files.h"
 #include "status/propagate.h"
@@ -25,7 +26,7 @@ namespace fs = std::filesystem;
 
 constexpr char kAttemptsDir[] = "/adopting", kSealFile[] = "/proxy", kRecordFile[] = "/adoption.json";
 constexpr char kKeptDir[] = "/removed-0", kDefaultWalDir[] = "/member/wal";
-constexpr char kRestoredDir[] = "/auto-restored";  // keywayd installs it; see host/data/data_swap.h.
+constexpr char kRestoredDir[] = "/auto-restored";  // keywayd installs it; see host/data/pending_moves.h.
 constexpr int kRecordFormat = 1;
 constexpr size_t kRecordBytesMax = 1U << 20;
 constexpr char kSealText[] =
@@ -67,14 +68,6 @@ bool IsDatabaseLink(const fs::path& path) {
   return fs::read_symlink(path, ignored) == kAdoptedDatabaseLink;
 }
 
-absl::Status WriteDurably(const std::string& path, std::string_view text) {
-  return ReplaceFile(path, text) ? absl::OkStatus() : absl::ErrnoToStatus(errno, "cannot write " + path);
-}
-
-absl::Status SyncDirectory(const std::string& path) {
-  return absl::ErrnoToStatus(layout::SyncPath(path, O_DIRECTORY), "cannot sync " + path);
-}
-
 absl::Status MoveEtcdFilesAside(const std::string& directory) {
   const fs::path kept = directory + kKeptDir;
   std::error_code code;
@@ -88,14 +81,12 @@ absl::Status MoveEtcdFilesAside(const std::string& directory) {
       if (("." + name).ends_with(suffix)) files.push_back(at->path());
     }
   }
-  for (const fs::path& file : files) {
-    if (!code) fs::rename(file, kept / file.filename(), code);
-    // After a power loss, the file can have both names. rename() then succeeds, and removes neither.
-    if (!code) fs::remove(file, code);
-  }
   absl::Status status = absl::ErrnoToStatus(code.value(), "cannot move etcd's files to " + kept.string());
-  status.Update(SyncDirectory(kept));
-  status.Update(SyncDirectory(directory));
+  for (const fs::path& file : files) {
+    if (status.ok()) status = MoveEntry(file, kept / file.filename());
+  }
+  status.Update(SyncEntry(kept));
+  status.Update(SyncEntry(directory));
   return status;
 }
 
@@ -103,21 +94,22 @@ absl::Status MoveEtcdFilesAside(const std::string& directory) {
 
 AdoptionFiles::AdoptionFiles(const std::string& data_dir, const std::string& wal_dir, std::string store_dir)
     : data_dir_(data_dir),
+      member_dir_(FindMemberDirectory(data_dir, /*prefers_etcd_layout=*/true)),
       snap_dir_(data_dir + "/member/snap"),
       wal_dir_(wal_dir.empty() ? data_dir + kDefaultWalDir : wal_dir),
       store_dir_(std::move(store_dir)),
-      log_dir_(wal_dir.empty() ? data_dir + "/log" : wal_dir) {}
+      log_dir_(wal_dir.empty() ? member_dir_ + "/log" : wal_dir) {}
 
 std::string AdoptionFiles::GetAttemptDir(uint64_t attempt) const {
-  return absl::StrCat(data_dir_, kAttemptsDir, "/", attempt);
+  return absl::StrCat(member_dir_, kAttemptsDir, "/", attempt);
 }
 
 bool AdoptionFiles::IsSealed() const { return IsPresent(data_dir_ + kSealFile); }
 
-absl::Status AdoptionFiles::Seal() const { return WriteDurably(data_dir_ + kSealFile, kSealText); }
+absl::Status AdoptionFiles::Seal() const { return WriteEntry(data_dir_ + kSealFile, kSealText); }
 
 absl::Status AdoptionFiles::Load(AdoptionRecord* record) const {
-  const std::string path = data_dir_ + kRecordFile;
+  const std::string path = member_dir_ + kRecordFile;
   if (!IsPresent(path)) return absl::OkStatus();
   std::string text;
   if (const std::string error = ReadNamedFile(path, kRecordBytesMax, &text); !error.empty())
@@ -137,12 +129,11 @@ absl::Status AdoptionFiles::Load(AdoptionRecord* record) const {
 
 absl::Status AdoptionFiles::Save(const AdoptionRecord& record) const {
   absl::Status status =
-      record.imported_attempt == 0 ? absl::OkStatus() : SyncDirectory(data_dir_ + kAttemptsDir);
+      record.imported_attempt == 0 ? absl::OkStatus() : SyncEntry(member_dir_ + kAttemptsDir);
   const nlohmann::json json = {{"format", kRecordFormat}, {"record", EncodeRecord(record)}};
-  return status.ok()
-             ? WriteDurably(data_dir_ + kRecordFile,
-                            json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n")
-             : status;
+  return status.ok() ? WriteEntry(member_dir_ + kRecordFile,
+                                  json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n")
+                     : status;
 }
 
 // Through another user's link, root would give its own files to that user.
@@ -150,7 +141,7 @@ absl::Status AdoptionFiles::CheckLinks() const {
   const std::string database = IsDatabaseLink(GetDatabasePath()) ? snap_dir_ : GetDatabasePath();
   for (const std::string& path :
        {database, snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kDefaultWalDir + kKeptDir,
-        data_dir_ + kAttemptsDir, store_dir_}) {
+        member_dir_ + kAttemptsDir, store_dir_}) {
     const std::string fault = ::geteuid() == 0 ? FaultOfLinks(path) : "";
     if (!fault.empty()) return absl::PermissionDeniedError(fault);
   }
@@ -159,13 +150,13 @@ absl::Status AdoptionFiles::CheckLinks() const {
 
 void AdoptionFiles::DeleteAttempts() const {
   std::error_code ignored;  // The import of a killed attempt may still be writing.
-  fs::remove_all(data_dir_ + kAttemptsDir, ignored);
+  fs::remove_all(member_dir_ + kAttemptsDir, ignored);
 }
 
 absl::Status AdoptionFiles::CheckLeftovers() const {
   KW_RETURN_IF_ERROR(CheckLinks());
   std::error_code code;
-  for (const std::string& path : {snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kRestoredDir}) {
+  for (const std::string& path : {snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, member_dir_ + kRestoredDir}) {
     if (IsPresent(path) && !fs::is_empty(path, code))
       return absl::FailedPreconditionError(path + " is left from an earlier adoption. Move it elsewhere");
   }
@@ -181,7 +172,7 @@ absl::Status AdoptionFiles::LinkDatabase() const {
   KW_RETURN_IF_ERROR(CheckLinks());
   std::error_code ignored;
   fs::create_symlink(kAdoptedDatabaseLink, GetDatabasePath(), ignored);
-  return SyncDirectory(snap_dir_);
+  return SyncEntry(snap_dir_);
 }
 
 absl::Status AdoptionFiles::Finish(AdoptionRecord record) const {
@@ -194,14 +185,11 @@ absl::Status AdoptionFiles::Finish(AdoptionRecord record) const {
   if (status.ok() && IsPresent(data_dir_ + kDefaultWalDir))
     status = MoveEtcdFilesAside(data_dir_ + kDefaultWalDir);
   if (!status.ok()) return status;
-  std::error_code code;
-  fs::create_directories(store_dir_,
-                         code);  // If its start fails, keywayd deletes a store whose directory is new.
-  const std::string imported = GetAttemptDir(record.imported_attempt);
-  if (!code && record.imported_attempt != 0 && !IsPresent(data_dir_ + kRestoredDir))
-    fs::rename(imported, data_dir_ + kRestoredDir, code);
-  if (code) return absl::ErrnoToStatus(code.value(), "cannot move " + imported + " to " + store_dir_);
-  if (status = SyncDirectory(data_dir_); !status.ok()) return status;
+  std::vector<fs::path> created;
+  if (member_dir_ != data_dir_) KW_RETURN_IF_ERROR(MarkEtcdLayout(data_dir_, &created));
+  if (record.imported_attempt != 0 && !IsPresent(member_dir_ + kRestoredDir))
+    KW_RETURN_IF_ERROR(MoveEntry(GetAttemptDir(record.imported_attempt), member_dir_ + kRestoredDir));
+  KW_RETURN_IF_ERROR(SyncEntry(member_dir_));
   DeleteAttempts();
   record.phase = AdoptionPhase::kFinished;
   record.imported_attempt = 0;

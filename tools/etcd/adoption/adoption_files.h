@@ -2,9 +2,9 @@
 //
 // The files of an adoption in the data directory:
 //
-//   adopting/N/             One attempt's configuration and imported data. The next attempt deletes it.
+//   member/adopting/N/      One attempt's configuration and imported data. The next attempt deletes it.
 //   proxy                   The seal. etcd refuses a directory that has both this name and member/.
-//   adoption.json           An AdoptionRecord, with the number of its format.
+//   member/adoption.json    An AdoptionRecord, with the number of its format.
 //   member/snap/db          A dangling link after the commit. etcd's refusal invites operators to delete the seal. Without the link,
 //                           etcd would then serve an empty store, and delete Keyway's log in --wal-dir.
 //   member/snap/removed-0/  etcd's files after the commit. Those of the WAL are in removed-0/ of their own directory, so
@@ -50,6 +50,7 @@ class AdoptionFiles {
 
   [[nodiscard]] std::string GetDatabasePath() const { return snap_dir_ + "/db"; }
   [[nodiscard]] const std::string& data_dir() const { return data_dir_; }
+  [[nodiscard]] const std::string& member_dir() const { return member_dir_; }
   [[nodiscard]] const std::string& snap_dir() const { return snap_dir_; }
   [[nodiscard]] const std::string& wal_dir() const { return wal_dir_; }
   // These two are Keyway's.
@@ -75,7 +76,7 @@ class AdoptionFiles {
  private:
   [[nodiscard]] absl::Status CheckLinks() const;
 
-  const std::string data_dir_, snap_dir_, wal_dir_, store_dir_, log_dir_;
+  const std::string data_dir_, member_dir_, snap_dir_, wal_dir_, store_dir_, log_dir_;
 };
 
 }  // namespace keyway::etcd_flags

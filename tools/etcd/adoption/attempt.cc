@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <chrono>
 #include <filesystem>
+#include <format>
 #include <future>
 #include <random>
 #include <thread>
@@ -12,6 +13,7 @@
 #include "absl/strings/str_join.h"
 #include "adoption/member_flags.h"
 #include "adoption/obstacles.h"
+#include "host/common/channel.h"
 #include "host/system/service_manager.h"
 #include "kernel/base/check.h"
 #include "layout/disk_files.h"
@@ -62,7 +64,7 @@ absl::Status AdoptionAttempt::Prepare(const Outside& outside, const PrepareAttem
   files_.DeleteAttempts();
   Plan plan;
   Settings planned = settings_;
-  DataDir attempt_dir(directory_, directory_ + "/storage", "", "");
+  DataDir attempt_dir(directory_, "", "", "");
   Failure failure = PlanAttempt(outside, own_, directory_, &planned, &plan);
   if (failure.exit_code != 0) return absl::InvalidArgumentError(failure.text);
   if (const std::string error = attempt_dir.Prepare(plan); !error.empty())
@@ -87,9 +89,8 @@ absl::Status AdoptionAttempt::Prepare(const Outside& outside, const PrepareAttem
 
 // Operators decide by these few events whether etcd can be put back, so --log-level hides none of them.
 void AdoptionAttempt::OpenLogger(const Plan& plan, const LogOutputs& log) {
-  log.Export(nullptr);
   logger_.emplace(&clock_, std::min<uint32_t>(ParseLogLevel(plan.log_level), KW_LOG_INFO),
-                  plan.log_format == "json" ? LogFormat::kJson : LogFormat::kConsole, GetLogOutputs());
+                  plan.log_format == "json" ? LogFormat::kJson : LogFormat::kConsole, log.Describe(nullptr));
 }
 
 void AdoptionAttempt::RepeatCommitEvent(const Outside& outside, const PrepareAttempt& prepare,
@@ -253,20 +254,20 @@ absl::Status AdoptionAttempt::ImportAndHash(const Reports& reports) {
 
 absl::Status AdoptionAttempt::RunImport(uint64_t term) const {
   const Report& own = copy_.report();
-  std::string ids = absl::StrCat("KEYWAY_INTERNAL_ADOPTED_IDS=", own.cluster_id, " ", term);
-  for (const auto& [name, id] : NameMembers(own.members, own.member_id, settings_.Value("name")))
-    absl::StrAppend(&ids, " ", id, own.members.at(id).is_learner ? " 1" : " 0");
+  protocol::Adopt adopt = copy_.DescribeImport();
+  adopt.term = term;
+  for (const auto& [name, id] : NameMembers(own.members, own.member_id, settings_.Value("name"))) {
+    const EtcdMember& member = own.members.at(id);
+    adopt.members.push_back({id, member.is_learner, !member.name.empty(), member.client_urls});
+  }
   std::vector<std::string> environment = CurrentEnvironment();
   std::erase_if(environment, [](const std::string& one) {
     return one.starts_with("ETCDCTL_") || one.starts_with("KEYWAYCTL_");
   });
-  environment.push_back(ids);
-  // keywayctl would refuse a data directory that starts with "~", which etcd takes as it is written.
-  const std::filesystem::path here = ".";
   const ProgramResult result = RunSibling(
-      "keywayctl",
-      {"import", "--skip-log-check", "--config", here / config_path_, "--", here / copy_.database_path()},
-      environment, copy_.EncodeTail());
+      "keywayd", {std::format("{}0", protocol::kRequestFlag)}, environment,
+      protocol::Frame(
+          protocol::Encode(protocol::Request{.config_file = config_path_, .work = std::move(adopt)})));
   if (result.exit_code != 0)
     return absl::AbortedError("the import failed: " + std::string(TrimSpace(result.errors)));
   for (const char* kind : {"storage", "log"}) {

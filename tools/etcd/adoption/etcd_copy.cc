@@ -227,33 +227,16 @@ absl::Status EtcdCopy::ReadMembers(const Options& options, const EtcdClusterSour
   return absl::OkStatus();
 }
 
-std::string EtcdCopy::EncodeTail() const {
-  std::string items;
-  const auto append = [&items](const std::string& item) {
-    PutFixed32(&items, static_cast<uint32_t>(item.size()));
-    items += item;
-  };
-  for (const auto& [id, member] : report_.members) {
-    std::string item = "m";
-    for (const uint64_t number : {id, uint64_t{!member.name.empty()}, uint64_t{member.client_urls.size()}})
-      PutVarint(&item, number);
-    for (const std::string& url : member.client_urls) PutBytes(&item, url);
-    append(item);
-  }
-  std::string status = "s";
-  PutVarint(&status, minor_version_);
-  PutVarint(&status, full_members_.size());
-  for (const uint64_t id : full_members_) PutVarint(&status, id);
-  append(status);
+protocol::Adopt EtcdCopy::DescribeImport() const {
+  protocol::Adopt adopt = {.database = database_path_,
+                           .cluster_id = report_.cluster_id,
+                           .minor_version = minor_version_,
+                           .full_members = {full_members_.begin(), full_members_.end()}};
   for (const EtcdEntry& entry : wal_.entries) {
-    if (entry.position.index <= report_.applied_index || !IsV3Request(entry)) continue;
-    std::string item = "w";
-    PutVarint(&item, entry.position.index);
-    PutBytes(&item, entry.data);
-    append(item);
+    if (entry.position.index > report_.applied_index && IsV3Request(entry))
+      adopt.entries.emplace_back(entry.position.index, entry.data);
   }
-  append("e");
-  return items;
+  return adopt;
 }
 
 absl::StatusOr<std::vector<StoreFingerprint>> EtcdCopy::ComputeFingerprints(

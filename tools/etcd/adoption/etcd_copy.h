@@ -10,6 +10,7 @@
 #include "absl/status/statusor.h"
 #include "adoption/decision.h"
 #include "adoption/etcd_cluster.h"
+#include "host/common/protocol.h"
 #include "keyway/bbolt/reader.hpp"
 #include "keyway/etcd_wal.hpp"
 #include "keyway/mapped_file.hpp"
@@ -44,8 +45,8 @@ class EtcdCopy {
   [[nodiscard]] const std::vector<std::string>& warnings() const { return warnings_; }
   [[nodiscard]] const std::vector<std::string>& v2_keys() const { return v2_keys_; }
 
-  // Returns what the import does not take from the database, as the last items of host/offline/state_import.h, with their lengths.
-  [[nodiscard]] std::string EncodeTail() const;
+  // Returns the request for keywayd, without the term and the members.
+  [[nodiscard]] protocol::Adopt DescribeImport() const;
   // Returns `ranges` with their digests. It reads all keys.
   [[nodiscard]] absl::StatusOr<std::vector<StoreFingerprint>> ComputeFingerprints(
       const std::vector<StoreFingerprint>& ranges) const;

@@ -121,7 +121,10 @@ class EtcdFiles : public testing::Test {
     return text;
   }
 
-  bool HasInTail(const std::string& key) const { return copy->EncodeTail().find(key) != std::string::npos; }
+  bool HasInTail(const std::string& key) const {
+    return std::ranges::any_of(copy->DescribeImport().entries,
+                               [&](const auto& entry) { return entry.second.contains(key); });
+  }
 
   const std::string path = testing::TempDir() + "/etcd-files-" + std::to_string(::getpid());
   EtcdBuckets buckets = {{"cluster", {{"clusterVersion", "3.6.0"}}},

@@ -40,6 +40,7 @@ Failure PlanAttempt(Outside outside, const Report& own, const std::string& direc
   settings->given["initial-cluster-state"] = {"existing", "--adopt-etcd-data"};
   settings->given["data-dir"] = {directory, "--adopt-etcd-data"};
   settings->given.erase("wal-dir");
+  outside.member_dir = directory;
   for (base_config::Section& section : outside.base.sections) {
     if (section.name == "storage" || section.name == "log")
       std::erase_if(section.options, [](const base_config::Option& option) { return option.name == "dir"; });

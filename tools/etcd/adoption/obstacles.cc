@@ -140,10 +140,11 @@ absl::Status CheckSpace(const ImportedData& data, SpaceUse use, const AdoptionFi
     needs.try_emplace(device, DiskNeed{existing}).first->second.bytes += bytes;
   };
   const bool receives = use == SpaceUse::kReceiveSnapshot;
-  if (use == SpaceUse::kImport) add(files.data_dir(), data.store_bytes + data.log_bytes);
-  if (receives || !IsRenamed(files.store_dir(), files.data_dir(), "storage"))
+  if (use == SpaceUse::kImport) add(files.member_dir(), data.store_bytes + data.log_bytes);
+  if (receives || !IsRenamed(files.store_dir(), files.member_dir(), "storage"))
     add(files.store_dir(), data.store_bytes);
-  if (receives || !IsRenamed(files.log_dir(), files.data_dir(), "log")) add(files.log_dir(), data.log_bytes);
+  if (receives || !IsRenamed(files.log_dir(), files.member_dir(), "log"))
+    add(files.log_dir(), data.log_bytes);
   add(files.store_dir(), data.store_bytes / kGrowthDivisor);
   add(files.log_dir(), std::min(data.log_bytes, kLogSegmentBytes));
   for (const auto& [device, need] : needs) {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "offline/store_size.h"
+#include "host/data/store_size.h"
 
 #include <endian.h>
 #include <gtest/gtest.h>
@@ -10,7 +10,7 @@
 
 #include "keyway/slice.hpp"
 
-namespace keyway::ctl {
+namespace keyway {
 namespace {
 
 // A store with one table and one cursor at a time. It is its own plugin.
@@ -72,4 +72,4 @@ TEST(StoreSizeTest, IsCloseDespiteCompactedHistoryAndARevisionBump) {
 }
 
 }  // namespace
-}  // namespace keyway::ctl
+}  // namespace keyway

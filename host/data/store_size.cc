@@ -2,7 +2,7 @@
 //
 // A key's position is its first eight bytes as a big-endian number. For a record, that is its revision. A table is
 // halved repeatedly, and each part is narrowed to the keys that it holds, which skips gaps such as a revision bump.
-#include "offline/store_size.h"
+#include "host/data/store_size.h"
 
 #include <endian.h>
 
@@ -12,7 +12,7 @@
 
 #include "keyway/slice.hpp"
 
-namespace keyway::ctl {
+namespace keyway {
 namespace {
 
 constexpr int kSampleDepth = 8;
@@ -109,4 +109,4 @@ uint64_t EstimateStoreBytes(const kw_kv_store& store, kw_plugin* plugin) {
   return bytes < kPlausibleBytesMax ? static_cast<uint64_t>(bytes) : 0;
 }
 
-}  // namespace keyway::ctl
+}  // namespace keyway

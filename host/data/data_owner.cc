@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-#pragma once
+#include "host/data/data_owner.h"
 
+#include <fcntl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -8,14 +9,18 @@
 #include <cerrno>
 #include <cstdlib>
 #include <filesystem>
+#include <format>
 #include <string>
 #include <vector>
 
-#include "host/config/config.h"
-#include "host/config/schema.h"
+#include "host/common/etcd_layout.h"
+#include "host/common/file_status.h"
+#include "host/data/directory_files.h"
 #include "keyway/owner.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway {
+namespace {
 
 // The files, directories and ports that a configuration names. It decides whether a node that root starts can give up
 // root's rights. Options are recognized by their conventional names: `*_file`, `dir`, `to` and `listen*`.
@@ -51,7 +56,7 @@ class RequiredAccess {
   bool has_privileged_port_ = false;
 };
 
-inline RequiredAccess::RequiredAccess(const Config& config, const std::vector<Options>& options)
+RequiredAccess::RequiredAccess(const Config& config, const std::vector<Options>& options)
     : files_{config.policy.start.root_password_file}, directories_{config.data_dir} {
   if (config.encryption) files_.push_back(config.encryption->key_file);
   for (const std::string& url : config.listen_peer_urls) AddListener(url);
@@ -69,7 +74,7 @@ inline RequiredAccess::RequiredAccess(const Config& config, const std::vector<Op
   }
 }
 
-inline void RequiredAccess::AddListener(const std::string& url) {
+void RequiredAccess::AddListener(const std::string& url) {
   const size_t scheme_end = url.find("://");
   if (url.starts_with("unix") && scheme_end != std::string::npos) {
     directories_.push_back((std::filesystem::path(".") / url.substr(scheme_end + 3)).parent_path());
@@ -80,17 +85,70 @@ inline void RequiredAccess::AddListener(const std::string& url) {
   has_privileged_port_ = has_privileged_port_ || (port > 0 && port < kFirstUnprivilegedPort);
 }
 
-inline bool RequiredAccess::IsGranted() const {
+bool RequiredAccess::IsGranted() const {
   return !has_privileged_port_ && std::ranges::all_of(files_, MayRead) &&
          std::ranges::all_of(directories_, MayWriteIn);
 }
 
 // A child process tries it, because the change of user cannot be undone.
-inline bool RequiredAccess::IsGrantedToOwnerOf(const std::string& path) const {
+bool RequiredAccess::IsGrantedToOwnerOf(const std::string& path) const {
   const pid_t child = ::fork();
   if (child == 0) ::_exit(BecomeOwnerOf(path).empty() && ::geteuid() != 0 && IsGranted() ? 0 : 1);
   int status = 1;
   return child > 0 && ::waitpid(child, &status, 0) == child && status == 0;
+}
+
+// Another link than Keyway's own counts too, because its owner could use it to redirect the node.
+bool HasFilesOfRoot(const std::string& directory) {
+  return std::ranges::any_of(layout::ListEntries(directory), [](const std::filesystem::path& entry) {
+    struct stat status = {};
+    if (entry.filename() == "lost+found" || IsLinkIntoMember(entry) || ::lstat(entry.c_str(), &status) != 0)
+      return false;
+    return status.st_uid == 0 || S_ISLNK(status.st_mode);
+  });
+}
+
+absl::Status CheckNotLockedOutByRoot(const std::string& path, int access) {
+  struct stat status = {};
+  if (::stat(path.c_str(), &status) != 0 || status.st_uid != 0) return absl::OkStatus();
+  if (::faccessat(AT_FDCWD, path.c_str(), access, AT_EACCESS) == 0) return absl::OkStatus();
+  return absl::PermissionDeniedError(
+      std::format("{0} belongs to root, and this user cannot write to it. Root may have run keywayd here. "
+                  "Run as root: chown -R {1} {0}",
+                  path, ::geteuid()));
+}
+
+}  // namespace
+
+absl::Status BecomeOwnerOfPath(const std::string& path) {
+  const std::string fault = BecomeOwnerOf(path);
+  return fault.empty() ? absl::OkStatus() : absl::PermissionDeniedError(fault);
+}
+
+absl::Status ActAsDataOwner(const Config& config, const std::vector<Options>& options) {
+  std::vector<std::string> paths;
+  for (const PluginDirectory& directory : ListPluginDirectories(config, options))
+    paths.push_back(directory.path);
+  if (::geteuid() != 0) {
+    absl::Status status;
+    for (const std::string& path : paths) status.Update(CheckNotLockedOutByRoot(path, R_OK | W_OK | X_OK));
+    for (const std::string& path : {config.data_dir, config.member_dir()})
+      status.Update(CheckNotLockedOutByRoot(path, X_OK));
+    return status;
+  }
+  const DataOwner owner = FindDataOwner(config.data_dir, paths);
+  if (!owner.path.empty() && !HasFilesOfRoot(config.data_dir) && !HasFilesOfRoot(config.member_dir())) {
+    if (owner.is_doubtful) {
+      return absl::PermissionDeniedError(
+          owner.path +
+          " belongs to another user, who would get the data, and any user could have created it there. Run "
+          "keywayd as that user, or chown the directory to root");
+    }
+    if (RequiredAccess(config, options).IsGrantedToOwnerOf(owner.path)) return BecomeOwnerOfPath(owner.path);
+  }
+  if (!owner.path.empty() && !owner.is_doubtful) CreateFilesAsOwnerOf(owner.path);
+  // The plugins check their own directories. This file's contents are sent to other machines.
+  return CheckNoForeignLinks(config.member_dir() + "/cluster-token");
 }
 
 }  // namespace keyway

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // DirectorySwap atomically replaces the files of a stopped member's store, log or both. Restore, import, recovery,
-// rewrite, defragmentation and adoption all install their result with it.
+// rewrite, defragmentation and adoption all install their result with it. The caller has opened a MemberDirectory.
 //
 // A directory may be a mount point or a link, so the work happens inside it. Plugins ignore only subdirectories named
 // removed-DIGITS, hence the name of the work directory:
 //
-//   DIR/removed-00/           The command holds a lock on this directory.
 //   DIR/removed-00/new/       The command builds the new files here.
 //   DIR/removed-00/committed  The record of the swap, only in the first directory. Its lines are "format 1", "command
 //                             NAME", optionally "keep removed-N" and "token", and "directory KIND PLUGIN" for each one.
@@ -24,7 +23,7 @@
 #include <string>
 #include <vector>
 
-#include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "layout/disk_files.h"
 
 namespace keyway {
@@ -44,33 +43,31 @@ struct SwapPlan {
   std::string command;            // The command, as messages name it.
   bool keeps_old_files = false;   // They go to removed-N. Otherwise they are deleted.
   bool takes_all_files = false;   // Files that the plugin did not write count as old files too.
-  bool sets_token_aside = false;  // DATA_DIR/cluster-token belongs to the old files, and is kept like them.
+  bool sets_token_aside = false;  // The file cluster-token belongs to the old files, and is kept like them.
 };
 
 // It belongs to one thread.
 class DirectorySwap {
  public:
-  // `data_dir` is needed only for swaps that include the log.
-  explicit DirectorySwap(std::vector<PluginDirectory> directories, std::string data_dir = "");
+  // `member_dir` is needed only for swaps that include the log.
+  explicit DirectorySwap(std::vector<PluginDirectory> directories, std::string member_dir = "");
   ~DirectorySwap() { Abort(); }
   DirectorySwap(const DirectorySwap&) = delete;
   DirectorySwap& operator=(const DirectorySwap&) = delete;
 
   // Completes a swap that was interrupted after its commit. It creates no file, so root may call it for any member.
   absl::Status FinishCommitted();
-  // Also deletes the work of a command that was interrupted before its commit. It fails while a command is running.
+  // Also deletes the work of a command that was interrupted before its commit.
   absl::Status CleanUp();
   // The command whose swap one of these two functions has completed, or an empty string.
   [[nodiscard]] const std::string& finished_command() const { return finished_command_; }
 
-  // Keeps members and other commands away from the old files. Commit() calls it too.
-  absl::Status LockOldFiles();
-  // Cleans up, checks the free space, and creates the directories for the new files.
+  // Checks the free space, and creates the directories for the new files.
   absl::Status Begin(const SpaceNeed& need);
   static std::string GetNewPath(const std::string& directory);
   // Syncs the new files and installs them. All plugins must have closed the old and the new files.
   absl::Status Commit(const SwapPlan& plan);
-  // Deletes all that Begin() has created, unless the swap is committed, and releases the locks.
+  // Deletes all that Begin() has created, unless the swap is committed.
   void Abort();
 
   // After a failed Commit(), this tells whether the next start will use the new files.
@@ -82,29 +79,24 @@ class DirectorySwap {
   struct Record;
 
   absl::Status CheckSpace(const SpaceNeed& need) const;
-  absl::Status LockWork(const PluginDirectory& directory);
+  absl::Status LockOldFiles();
   absl::Status WriteRecord(const SwapPlan& plan);
   absl::Status Finish(const PluginDirectory& first);
   absl::Status SwapOtherDirectories(const PluginDirectory& first, const Record& record);
   absl::Status SwapFiles(const std::filesystem::path& directory, const std::string& plugin,
                          const std::string& kept_name);
   absl::Status MoveOldFiles(const std::filesystem::path& directory, const std::string& plugin) const;
-  void Unlock();
 
   std::vector<PluginDirectory> directories_;  // The store comes first.
-  const std::string data_dir_;
+  const std::string member_dir_;
   std::list<layout::OpenFile> locks_;
   std::vector<std::filesystem::path> created_paths_, work_paths_;
   std::string kept_name_, finished_command_;
-  bool has_locked_old_files_ = false, is_committed_ = false;
+  bool is_committed_ = false;
 };
 
-// Creates a directory and its parents durably, and appends those that were missing to `created`.
-absl::Status CreateSyncedDirectories(const std::filesystem::path& path,
-                                     std::vector<std::filesystem::path>* created);
-
-// Returns the free space on the disk on which `path` is or would be. An unknown amount counts as unlimited.
-uint64_t MeasureFreeBytes(const std::filesystem::path& path);
+// Returns the first name removed-N that none of the directories has.
+absl::StatusOr<std::string> ChooseKeptName(const std::vector<std::filesystem::path>& directories);
 
 // Returns the subdirectories removed-1, removed-2 and so on of a plugin's directory.
 std::vector<std::filesystem::path> ListKeptDirectories(const std::filesystem::path& directory);

@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "host/common/directory_swap.h"
+#include "host/data/directory_swap.h"
 
 #include <fcntl.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -18,9 +17,9 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "host/common/file_status.h"
 #include "keyway/entry_names.hpp"
 #include "keyway/files.hpp"
-#include "keyway/trust.hpp"
 #include "layout/engine_files.h"
 #include "status/propagate.h"
 
@@ -36,19 +35,9 @@ constexpr size_t kRecordBytesMax = 16384;
 
 fs::path GetWorkPath(const fs::path& directory) { return directory / kWorkName; }
 
-// `number` is an errno value, or 0 for success.
-absl::Status MakeFileStatus(int number, const char* action, const fs::path& path) {
-  if (number == 0) return absl::OkStatus();
-  return absl::ErrnoToStatus(number, absl::StrCat("cannot ", action, " ", path.string()));
-}
-
-// A failing disk must not make a path look absent.
 absl::Status CheckPresence(const fs::path& path, bool* is_present) {
-  struct stat status = {};
-  *is_present = ::lstat(path.c_str(), &status) == 0;
-  const bool is_known =
-      *is_present || errno == ENOENT || errno == ENOTDIR || errno == EACCES || errno == ELOOP;
-  return MakeFileStatus(is_known ? 0 : errno, "inspect", path);
+  KW_ASSIGN_OR_RETURN(*is_present, IsEntryPresent(path));
+  return absl::OkStatus();
 }
 
 absl::Status ListAllEntries(const fs::path& directory, std::vector<fs::path>* entries) {
@@ -57,25 +46,11 @@ absl::Status ListAllEntries(const fs::path& directory, std::vector<fs::path>* en
   return MakeFileStatus(code.value(), "list", directory);
 }
 
-absl::Status SyncEntry(const fs::path& path) {
-  return MakeFileStatus(layout::SyncPath(path, O_NONBLOCK), "sync", path);
-}
-
 absl::Status SyncEntryTree(const fs::path& root) {
   std::error_code code;
   for (fs::recursive_directory_iterator at(root, code), end; !code && at != end; at.increment(code))
     KW_RETURN_IF_ERROR(SyncEntry(at->path()));
   return code ? MakeFileStatus(code.value(), "list", root) : SyncEntry(root);
-}
-
-absl::Status MoveEntry(const fs::path& from, const fs::path& to) {
-  return MakeFileStatus(::rename(from.c_str(), to.c_str()) == 0 ? 0 : errno, "move", from);
-}
-
-absl::Status DeleteEntry(const fs::path& path) {
-  std::error_code code;
-  fs::remove_all(path, code);
-  return MakeFileStatus(code.value(), "delete", path);
 }
 
 // The member must be able to finish a swap that root has begun.
@@ -92,9 +67,10 @@ absl::Status CreateWorkDirectory(const fs::path& path) {
   return absl::OkStatus();
 }
 
-absl::Status CheckNoForeignLinks(const fs::path& path) {
-  const std::string fault = FaultOfLinks(path);
-  return fault.empty() ? absl::OkStatus() : absl::FailedPreconditionError(fault);
+absl::Status CheckWorkHasNoForeignLinks(const fs::path& directory) {
+  for (const char* name : {kNewName, kReadyName, kOldName})
+    KW_RETURN_IF_ERROR(CheckNoForeignLinks(GetWorkPath(directory) / name));
+  return absl::OkStatus();
 }
 
 // Finds out whether `entry` is or contains one of the directories, as when the store's directory holds the log's.
@@ -140,8 +116,8 @@ struct DirectorySwap::Record {
   std::vector<PluginDirectory> directories;  // The paths are left out, so that a directory can be moved.
 };
 
-DirectorySwap::DirectorySwap(std::vector<PluginDirectory> directories, std::string data_dir)
-    : directories_(std::move(directories)), data_dir_(std::move(data_dir)) {
+DirectorySwap::DirectorySwap(std::vector<PluginDirectory> directories, std::string member_dir)
+    : directories_(std::move(directories)), member_dir_(std::move(member_dir)) {
   std::erase_if(directories_, [](const PluginDirectory& directory) { return directory.path.empty(); });
   if (directories_.size() == 2 && directories_[1].kind == "storage")
     std::swap(directories_[0], directories_[1]);
@@ -151,21 +127,8 @@ std::string DirectorySwap::GetNewPath(const std::string& directory) {
   return GetWorkPath(directory) / kNewName;
 }
 
-// ---- locks -----------------------------------------------------------------------------------------------
-
-absl::Status DirectorySwap::LockWork(const PluginDirectory& directory) {
-  const fs::path work = GetWorkPath(directory.path);
-  for (const char* name : {kNewName, kReadyName, kOldName})
-    KW_RETURN_IF_ERROR(CheckNoForeignLinks(work / name));
-  const int file = locks_.emplace_back(work, O_RDONLY | O_DIRECTORY | O_NOFOLLOW).get();
-  if (file < 0) return MakeFileStatus(errno, "open", work);
-  if (::flock(file, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) return absl::OkStatus();
-  return absl::FailedPreconditionError("another command is running in " + directory.path +
-                                       ", and is about to replace its files. Wait until it has finished");
-}
-
+// The DirectoryLock does not reach other machines that mount the same volume, but the plugins' lock files do.
 absl::Status DirectorySwap::LockOldFiles() {
-  if (has_locked_old_files_) return absl::OkStatus();
   for (const PluginDirectory& directory : directories_) {
     const fs::path path = fs::path(directory.path) / entry_names::kLock;
     const int file = locks_.emplace_back(path, O_RDWR | O_NOFOLLOW | O_NONBLOCK).get();
@@ -176,13 +139,7 @@ absl::Status DirectorySwap::LockOldFiles() {
         "the member that uses " + directory.path +
         " is running, or another process uses this directory. Stop it first");
   }
-  has_locked_old_files_ = true;
   return absl::OkStatus();
-}
-
-void DirectorySwap::Unlock() {
-  locks_.clear();
-  has_locked_old_files_ = false;
 }
 
 // ---- interrupted commands --------------------------------------------------------------------------------
@@ -192,14 +149,11 @@ absl::Status DirectorySwap::FinishCommitted() {
     bool is_present = false;
     KW_RETURN_IF_ERROR(CheckPresence(GetWorkPath(first.path) / kRecordName, &is_present));
     if (!is_present) continue;
-    absl::Status status;
-    for (const PluginDirectory& directory : directories_) {
-      if (status.ok()) status = CheckPresence(GetWorkPath(directory.path), &is_present);
-      if (status.ok() && is_present) status = LockWork(directory);
-    }
-    if (status.ok()) status = LockOldFiles();
+    for (const PluginDirectory& directory : directories_)
+      KW_RETURN_IF_ERROR(CheckWorkHasNoForeignLinks(directory.path));
+    absl::Status status = LockOldFiles();
     if (status.ok()) status = Finish(first);
-    Unlock();
+    locks_.clear();
     KW_RETURN_IF_ERROR(status);
   }
   return absl::OkStatus();
@@ -212,20 +166,16 @@ absl::Status DirectorySwap::CleanUp() {
     bool is_present = false;
     KW_RETURN_IF_ERROR(CheckPresence(work, &is_present));
     if (!is_present) continue;
-    const size_t lock_count = locks_.size();
     std::vector<fs::path> old_files;
-    absl::Status status = LockWork(directory);
-    if (status.ok()) status = CheckPresence(work / kRecordName, &is_present);
-    if (status.ok()) status = ListAllEntries(work / kOldName, &old_files);
-    if (status.ok() && (is_present || !old_files.empty())) {
-      status = absl::FailedPreconditionError(
+    KW_RETURN_IF_ERROR(CheckWorkHasNoForeignLinks(directory.path));
+    KW_RETURN_IF_ERROR(ListAllEntries(work / kOldName, &old_files));
+    if (!old_files.empty()) {
+      return absl::FailedPreconditionError(
           work.string() +
           " holds the data of an interrupted command, whose record should be in the store's directory. Check "
           "[storage] dir, and that its disk is mounted. If that disk is lost, move this directory elsewhere");
     }
-    if (status.ok()) status = DeleteEntry(work);
-    if (locks_.size() > lock_count) locks_.pop_back();
-    KW_RETURN_IF_ERROR(status);
+    KW_RETURN_IF_ERROR(DeleteEntry(work));
   }
   return absl::OkStatus();
 }
@@ -252,7 +202,6 @@ absl::Status DirectorySwap::CheckSpace(const SpaceNeed& need) const {
 }
 
 absl::Status DirectorySwap::Begin(const SpaceNeed& need) {
-  KW_RETURN_IF_ERROR(CleanUp());
   KW_RETURN_IF_ERROR(CheckSpace(need));
   for (const PluginDirectory& directory : directories_) {
     const fs::path work = GetWorkPath(directory.path);
@@ -260,7 +209,6 @@ absl::Status DirectorySwap::Begin(const SpaceNeed& need) {
     KW_RETURN_IF_ERROR(CreateSyncedDirectories(directory.path, &created_paths_));
     KW_RETURN_IF_ERROR(CreateWorkDirectory(work));
     work_paths_.push_back(work);
-    KW_RETURN_IF_ERROR(LockWork(directory));
     for (const char* name : {kNewName, kOldName}) KW_RETURN_IF_ERROR(CreateWorkDirectory(work / name));
   }
   return absl::OkStatus();
@@ -274,17 +222,13 @@ void DirectorySwap::Abort() {
   }
   work_paths_.clear();
   created_paths_.clear();
-  Unlock();
+  locks_.clear();
 }
 
 absl::Status DirectorySwap::WriteRecord(const SwapPlan& plan) {
-  for (int number = 1; plan.keeps_old_files && kept_name_.empty(); ++number) {
-    const std::string name = std::string(entry_names::kSetAsidePrefix) + std::to_string(number);
-    bool is_taken = false;
-    for (const PluginDirectory& directory : directories_) {
-      if (!is_taken) KW_RETURN_IF_ERROR(CheckPresence(fs::path(directory.path) / name, &is_taken));
-    }
-    if (!is_taken) kept_name_ = name;
+  if (plan.keeps_old_files) {
+    const auto paths = std::views::transform(directories_, &PluginDirectory::path);
+    KW_ASSIGN_OR_RETURN(kept_name_, ChooseKeptName({paths.begin(), paths.end()}));
   }
   std::string text = absl::StrCat(kRecordFormatLine, "\ncommand ", plan.command, "\n");
   if (plan.keeps_old_files) absl::StrAppend(&text, "keep ", kept_name_, "\n");
@@ -310,7 +254,7 @@ absl::Status DirectorySwap::Commit(const SwapPlan& plan) {
   KW_RETURN_IF_ERROR(WriteRecord(plan));
   is_committed_ = true;
   const absl::Status status = Finish(directories_.front());
-  Unlock();
+  locks_.clear();
   if (status.ok()) return status;
   return {status.code(),
           absl::StrCat(status.message(), ". The new data is complete. Correct the cause, and run `",
@@ -358,12 +302,12 @@ absl::Status DirectorySwap::SwapOtherDirectories(const PluginDirectory& first, c
     }
     KW_RETURN_IF_ERROR(SwapFiles(found->path, other.plugin, record.kept_name));
   }
-  if (!record.sets_token_aside || data_dir_.empty()) return absl::OkStatus();
-  const fs::path token = fs::path(data_dir_) / "cluster-token";
+  if (!record.sets_token_aside || member_dir_.empty()) return absl::OkStatus();
+  const fs::path token = fs::path(member_dir_) / "cluster-token";
   bool has_token = false;
   KW_RETURN_IF_ERROR(CheckPresence(token, &has_token));
   if (has_token) KW_RETURN_IF_ERROR(MoveEntry(token, token.string() + "." + record.kept_name));
-  const absl::Status status = SyncEntry(data_dir_);
+  const absl::Status status = SyncEntry(member_dir_);
   return absl::IsNotFound(status) ? absl::OkStatus() : status;
 }
 
@@ -413,33 +357,15 @@ absl::Status DirectorySwap::SwapFiles(const fs::path& directory, const std::stri
   return SyncEntry(work);
 }
 
-// ---- helpers for the callers -----------------------------------------------------------------------------
-
-absl::Status CreateSyncedDirectories(const fs::path& path, std::vector<fs::path>* created) {
-  std::error_code code;
-  fs::path prefix;
-  for (const fs::path& part : fs::absolute(path, code)) {
-    const fs::path parent = prefix;
-    prefix /= part;
-    if (::access(prefix.c_str(), F_OK) == 0) continue;
-    KW_RETURN_IF_ERROR(MakeFileStatus(::mkdir(prefix.c_str(), 0700) == 0 ? 0 : errno, "create", prefix));
-    const absl::Status status = SyncEntry(parent);
-    if (!status.ok()) ::rmdir(prefix.c_str());  // The next attempt must sync it again.
-    KW_RETURN_IF_ERROR(status);
-    created->push_back(prefix);
+absl::StatusOr<std::string> ChooseKeptName(const std::vector<fs::path>& directories) {
+  for (int number = 1;; ++number) {
+    std::string name = std::string(entry_names::kSetAsidePrefix) + std::to_string(number);
+    bool is_taken = false;
+    for (const fs::path& directory : directories) {
+      if (!is_taken) KW_RETURN_IF_ERROR(CheckPresence(directory / name, &is_taken));
+    }
+    if (!is_taken) return name;
   }
-  return MakeFileStatus(code.value(), "resolve", path);
-}
-
-uint64_t MeasureFreeBytes(const fs::path& path) {
-  std::error_code ignored;
-  fs::path existing = fs::absolute(path, ignored);
-  struct statvfs disk = {};
-  for (; ::statvfs(existing.c_str(), &disk) != 0; existing = existing.parent_path()) {
-    if (errno != ENOENT || !existing.has_relative_path()) return UINT64_MAX;
-  }
-  // Some network file systems report no size.
-  return disk.f_blocks == 0 ? UINT64_MAX : uint64_t{disk.f_bavail} * disk.f_frsize;
 }
 
 std::vector<fs::path> ListKeptDirectories(const fs::path& directory) {

@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "offline/backup_sender.h"
+
+#include <algorithm>
+#include <set>
+
+#include "etcd/auth.pb.h"
+#include "keyway/etcd_file.hpp"
+#include "keyway/migration.h"
+#include "keyway/replay_gates.h"
+
+namespace keyway::ctl {
+namespace {
+
+// Leases come from the end of a backup. One that ended between the chosen revision and that end still had keys, which would
+// stay forever without it. It gets the default TTL of an etcd client's session: an owner that is alive has time to renew it,
+// and other locks are free soon after the start.
+constexpr uint64_t kEndedLeaseTtlS = 60;
+
+constexpr uint64_t kProgressStepBytes = 1 << 20;
+
+protocol::Head MakeHead(const BackupState& state, const RestoreFlags& flags, bool copies_prefixes) {
+  const int64_t revision = state.revision() + flags.bump;
+  protocol::Head head = {.name = "n",
+                         .revision = revision,
+                         .compact_revision = flags.marks_compacted ? revision : state.compact_revision(),
+                         .cluster_version = state.cluster_version(),
+                         .backup_revision = state.revision()};
+  state.Visit("auth", [&](std::string_view key, std::string_view value) {
+    if (key == "authEnabled") head.is_auth_enabled = value == "\1";
+    if (key != "authRevision") return;
+    for (const char byte : value) head.auth_revision = head.auth_revision << 8 | static_cast<uint8_t>(byte);
+  });
+  // Clusters that are restored differently get different IDs. Every release must derive the same bytes here.
+  protocol::AppendField(state.ComputeId(), &head.name);
+  protocol::AppendField(std::pair(revision, flags.marks_compacted), &head.name);
+  if (!copies_prefixes) return head;
+  for (const std::string& prefix : std::set(std::from_range, flags.prefix_copy.prefixes))
+    protocol::AppendField(prefix, &head.name);
+  // The copy needs a record of its history from the start, whatever the source had.
+  head.cluster_version =
+      std::max<uint64_t>(head.cluster_version, std::to_underlying(ReplayGate::kHistoryRecord));
+  return head;
+}
+
+void SendLeases(BackupState* state, const PrefixCopy* maybe_copy, protocol::Channel* channel) {
+  std::set<uint64_t> missing;  // At its end, a file has the leases of all its keys.
+  if (maybe_copy != nullptr) {
+    missing = maybe_copy->leases;
+  } else if (state->revision() != state->last_file().summary().end()) {
+    missing = state->GetKeys().ListLeases();
+  }
+  state->Visit("lease", [&](std::string_view, std::string_view value) {
+    uint64_t fields[4] = {};
+    VisitFields(value, [&](uint32_t field, uint64_t number, std::string_view) {
+      if (field < 4) fields[field] = number;
+    });
+    if (migration::IsOwnLease(static_cast<int64_t>(fields[1]))) return;
+    if (maybe_copy != nullptr && !maybe_copy->leases.contains(fields[1])) return;
+    channel->Send(protocol::Lease{fields[1], fields[2], std::min(fields[2], fields[3])});
+    missing.erase(fields[1]);
+  });
+  for (const uint64_t id : missing) channel->Send(protocol::Lease{id, kEndedLeaseTtlS, 0});
+}
+
+void SendUsers(const BackupState& state, protocol::Channel* channel) {
+  state.Visit("authUsers", [&](std::string_view, std::string_view value) {
+    authpb::User user;
+    (void)user.ParseFromArray(value.data(), static_cast<int>(value.size()));
+    channel->Send(protocol::User{user.name(),
+                                 user.password(),
+                                 user.options().no_password(),
+                                 {user.roles().begin(), user.roles().end()}});
+  });
+  state.Visit("authRoles", [&](std::string_view, std::string_view value) {
+    authpb::Role role;
+    (void)role.ParseFromArray(value.data(), static_cast<int>(value.size()));
+    if (role.name().starts_with(migration::kRolePrefix)) return;
+    protocol::Role item = {.name = role.name()};
+    for (const authpb::Permission& one : role.keypermission())
+      item.permissions.push_back({static_cast<uint32_t>(one.permtype()), one.key(), one.range_end()});
+    channel->Send(item);
+  });
+}
+
+}  // namespace
+
+absl::Status SendBackup(BackupState* state, RestoreRecords* records, const RestoreFlags& flags,
+                        const PrefixCopy* maybe_copy, const ProgressCallback& on_progress,
+                        protocol::Channel* channel) {
+  channel->Send(MakeHead(*state, flags, maybe_copy != nullptr));
+  if (maybe_copy != nullptr)
+    channel->Send(protocol::Origin{{maybe_copy->source_ids.begin(), maybe_copy->source_ids.end()}});
+  SendLeases(state, maybe_copy, channel);
+  SendUsers(*state, channel);
+  if (flags.marks_as_copy) channel->Send(protocol::Role{.name = std::string(migration::kCopyRole)});
+  VisitRestoredRules(*state, maybe_copy,
+                     [channel](uint32_t kind, std::string_view name, std::string_view value) {
+                       channel->Send(protocol::Rule{kind, name, value});
+                     });
+  uint64_t sent_bytes = 0, reported_bytes = 0;
+  const uint64_t total_bytes = records->CountBytes();
+  std::string error = records->Visit([&](const BackupRecord& record) {
+    channel->Send(protocol::Record{record.revision, record.sub, record.is_tombstone,
+                                   record.is_tombstone ? record.key : record.value});
+    sent_bytes += record.value.size();
+    if (sent_bytes - reported_bytes < kProgressStepBytes) return;
+    reported_bytes = sent_bytes;
+    on_progress("restoring", sent_bytes, total_bytes);
+  });
+  if (error.empty()) error = state->FinishChecksum();
+  on_progress("restoring", sent_bytes, sent_bytes);
+  if (!error.empty()) return absl::DataLossError(error);
+  channel->Send(protocol::End{});
+  return absl::OkStatus();
+}
+
+}  // namespace keyway::ctl
