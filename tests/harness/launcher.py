@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 
 from harness import paths
 from harness.busy_machine import read_member_variables
-from harness.cluster import DIE_WITH_PARENT, wait_until
+from harness.client import Client
+from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
 
 KEYWAY_ETCD = paths.BUILD / "bin" / "etcd"
 
@@ -61,3 +62,40 @@ class Launched:
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
+
+
+class Member:
+    """A member with the usual flags, below `directory`. Each of its processes is added to `running`."""
+
+    def __init__(self, directory: pathlib.Path, name: str, running: list[Launched]) -> None:
+        self.name, self.data_dir, self._running = name, directory / name, running
+        self.client_port = free_port()
+        self.endpoint = f"127.0.0.1:{self.client_port}"
+        self.peer_url = f"http://127.0.0.1:{free_port()}"
+        self.entry = f"{name}={self.peer_url}"
+
+    def start(self, *flags: str, program: pathlib.Path = KEYWAY_ETCD) -> Launched:
+        own = [
+            f"--name={self.name}",
+            f"--data-dir={self.data_dir}",
+            f"--listen-client-urls=http://{self.endpoint}",
+            f"--advertise-client-urls=http://{self.endpoint}",
+            f"--listen-peer-urls={self.peer_url}",
+            f"--initial-advertise-peer-urls={self.peer_url}",
+            "--heartbeat-interval=50",
+            "--election-timeout=250",
+        ]
+        self.run = Launched(self.data_dir.with_suffix(".log"), [*own, *flags], program=program)
+        self._running.append(self.run)
+        return self.run
+
+    def ctl(self, *words: str | pathlib.Path) -> str:
+        done = subprocess.run(
+            [paths.KEYWAYCTL, f"--endpoints={self.endpoint}", *words], capture_output=True, text=True, env={}
+        )
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def values(self, key: bytes = b"k") -> list[bytes]:
+        with Client(self.endpoint) as client:
+            return [one.value for one in client.get(key, serializable=True).kvs]

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from harness import paths, peers
+from harness import peers
 from harness.adoption import start_program
 from harness.client import grpc
 from harness.cluster import wait_until
@@ -35,10 +35,6 @@ class Row:
     is_encrypted: bool = False
     has_separate_log: bool = False
     belongs_to_service: bool = False  # Root runs the command, and another user runs the member.
-
-    @property
-    def has_helper(self) -> bool:
-        return self.command not in ("rewrite", "defrag")
 
 
 TABLE = {

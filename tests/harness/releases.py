@@ -11,9 +11,10 @@ from harness import paths, peers
 
 LATEST_RELEASE = "30d4ab45"  # Release 0.8. CI upgrades from it, and lints what has changed since.
 LATEST_RELEASE_CLUSTER_VERSION = 8
-# The server and the plugins that a test node loads. The tests use today's keywayctl.
+# The server, its launcher and the plugins that a test node loads. The tests use today's keywayctl.
 TARGETS = [
     "keywayd",
+    "keyway-etcd",
     "api-etcd",
     "auth-password",
     "check-host",
@@ -35,14 +36,15 @@ def build_latest_release() -> pathlib.Path:
         return pathlib.Path(ready)
     source = (paths.ROOT / "build" / "releases" / LATEST_RELEASE).resolve()
     source.parent.mkdir(parents=True, exist_ok=True)
+    done = source / "done"
     with source.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # Tests run in parallel.
-        if not (source / "done").exists():
+        if not done.exists() or done.read_text().split() != TARGETS:
             peers.require_unprepared_run(f"release {LATEST_RELEASE}")
             shutil.rmtree(source, ignore_errors=True)
             _extract(source)
             _compile(source)
-            (source / "done").touch()
+            done.write_text(" ".join(TARGETS))
     return source / "build"
 
 

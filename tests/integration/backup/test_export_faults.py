@@ -11,26 +11,28 @@ from harness.ctl import ctl
 
 pytestmark = [pytest.mark.usefixtures("keyway_only"), pytest.mark.slow]
 
-# This stands in for keywayd. It relays the real program's output, but replaces the record in one of the two passes.
+# This stands in for keywayd. It relays the real program's messages, but replaces the first one of a kind.
 RELAY = """#!{python} -S
-import subprocess, sys
-real = subprocess.Popen([{keywayd!r}, *sys.argv[1:]], stdout=subprocess.PIPE, close_fds=False)
-out, passes = open(1, "wb", buffering=0), 0
-for line in real.stdout:
-    out.write(line)
-    if line.startswith(b"done"):
-        break
-while head := real.stdout.read(4):
-    item = head + real.stdout.read(int.from_bytes(head, "little"))
-    is_faulty = item[4:5] == b"k" and passes == {faulty_pass}
-    passes += item[4:5] == b"e"
-    out.write({replacement} if is_faulty else item)
+import socket, subprocess, sys, threading
+tool, (near, far) = socket.socket(fileno=0), socket.socketpair()
+real = subprocess.Popen([{keywayd!r}, *sys.argv[1:]], stdin=far, close_fds=False)
+far.close()
+def pass_requests():
+    while data := tool.recv(1 << 16):
+        near.sendall(data)
+threading.Thread(target=pass_requests, daemon=True).start()
+kind = {kind!r}
+while head := near.recv(4, socket.MSG_WAITALL):
+    item = head + near.recv(int.from_bytes(head, "little"), socket.MSG_WAITALL)
+    is_faulty = item[4:5] == kind
+    tool.sendall({replacement} if is_faulty else item)
     if is_faulty and {exits}:
         real.kill()
         break
+    kind = None if is_faulty else kind
 real.wait()
 """
-READ_ERROR = b"\x0c\0\0\0x\x0abad sector"
+READ_ERROR = b"\x0c\0\0\0X\x0abad sector"
 
 
 def test_a_failed_export_changes_no_file(make_cluster, tmp_path):
@@ -46,14 +48,15 @@ def test_a_failed_export_changes_no_file(make_cluster, tmp_path):
     keywayctl = shutil.copy(paths.KEYWAYCTL, programs)  # It starts the keywayd of its own folder.
     (programs / "keywayd").touch(0o700)
 
-    for faulty_pass in (0, 1):
+    # These kinds are ExportedFile, which ends the first pass, and FileBytes. See host/common/protocol.h.
+    for kind in (b"F", b"b"):
         for replacement, exits, message in (
-            ("b''", True, "exited before the export was complete"),
-            ("item[:100]", True, "exited before the export was complete"),
+            ("b''", True, "exited without a result"),
+            ("item[:-1]", True, "exited without a result"),
             (repr(READ_ERROR), True, "bad sector"),
-            ("b''", False, "changed between two reads"),
+            ("b''", False, "another release" if kind == b"F" else "the export is incomplete"),
         ):
-            fault = {"faulty_pass": faulty_pass, "replacement": replacement, "exits": exits}
+            fault = {"kind": kind, "replacement": replacement, "exits": exits}
             (programs / "keywayd").write_text(
                 RELAY.format(python=sys.executable, keywayd=str(paths.KEYWAYD), **fault)
             )

@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Restores into unusual directories, and corrected attempts after a failed start or restore."""
 
+import contextlib
 import json
 import os
 import pty
 import shutil
+import signal
 import socket
 import subprocess
+import threading
 
 import pytest
 
@@ -16,6 +19,8 @@ from harness.backups import restore
 from harness.cluster import wait_until
 from harness.ctl import ctl, run_keywayctl
 from harness.encryption import new_key, start_and_fail
+from harness.file_kills import FileKiller
+from harness.file_observer import FileObserver
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -33,6 +38,29 @@ def backup(make_cluster, label, tmp_path):
 
 def copy_over(source, target):
     (shutil.copytree if source.is_dir() else shutil.copy2)(source, target)
+
+
+@contextlib.contextmanager
+def hold_restore(node, backup):
+    """Holds a restore once it has written files, and kills it afterwards."""
+    is_held, is_released = threading.Event(), threading.Event()
+
+    class Holder(FileObserver):
+        def handle_operation(self):
+            if list(node.data_dir.glob("log/*/new/*")):
+                is_held.set()
+                is_released.wait()
+
+    killer = FileKiller(node.data_dir, node.directory / "operations")
+    command = [paths.KEYWAYCTL, "snapshot", "restore", backup, "--config", node.config_path]
+    with Holder(killer) as holder, subprocess.Popen([*holder.wrapper, *command]) as process:
+        try:
+            wait_until("the restore has written files", is_held.is_set)
+            yield
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+            is_released.set()
+    killer.wait_for_helpers()
 
 
 def assert_restored(node):
@@ -95,13 +123,11 @@ def test_a_restore_that_is_killed_during_its_download_keeps_the_member_from_star
     assert_restored(node.launch())
 
 
-def test_a_running_restore_excludes_others_and_its_end_of_input_keeps_the_mark(make_cluster, backup):
+def test_a_running_restore_excludes_others_and_its_interruption_keeps_the_mark(make_cluster, backup):
     node = make_cluster(1, start=False, tls="0").one
     node.directory.mkdir(parents=True, exist_ok=True)
     node.config_path.write_text(node.config())
-    command = [paths.BUILD / "bin/keywayd", "--restore", "--config", node.config_path]
-    with subprocess.Popen(command, stdin=subprocess.PIPE):
-        wait_until("the restore has written files", lambda: list(node.data_dir.glob("log/*/new/*")))
+    with hold_restore(node, backup):
         assert "is running" in restore(node, backup, code=1)
         assert "is running" in start_and_fail(node, 1)
     assert node.launch().wait_exit() == 1
@@ -212,10 +238,8 @@ def test_data_that_is_put_back_after_a_killed_restore_is_kept(make_cluster, back
     node.stop()
     for name in ("storage", "log"):
         shutil.move(node.data_dir / name, tmp_path / name)
-    command = [paths.BUILD / "bin/keywayd", "--restore", "--config", node.config_path]
-    with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
-        wait_until("the restore has written files", lambda: list(node.data_dir.glob("log/*/new/*")))
-        process.kill()
+    with hold_restore(node, backup):
+        assert (node.data_dir / "restoring").exists()
     for name in ("storage", "log"):
         for entry in (node.data_dir / name).iterdir():
             if entry.name != "LOCK" or put_back is shutil.move:
@@ -280,7 +304,7 @@ def test_a_manual_restore_follows_a_node_that_never_joined(make_cluster, backup)
     node, _ = make_auto_cluster(make_cluster, 2, tls="0")
     node.launch()
     wait_until("the node knows that it is empty", (node.data_dir / "empty-node").exists)
-    assert "is not empty" in restore(node, backup, code=1)
+    assert "is running" in restore(node, backup, code=1)
     assert node.stop() == 0
 
     assert "Restored up to revision 2" in restore(node, backup)

@@ -119,8 +119,9 @@ def test_root_does_not_close_its_volume_to_the_service(make_cluster, storage):
 def test_a_link_to_a_directory_of_the_same_user_is_followed(make_node):
     node = make_node()
     write_key(node, b"a")
-    moved = (node.data_dir / "storage").rename(node.directory / "disk")
-    (node.data_dir / "storage").symlink_to(moved)
+    store = next(path for path in node.data_dir.rglob("storage") if not path.is_symlink())
+    moved = store.rename(node.directory / "disk")
+    store.symlink_to(moved)
     for tree in (node.data_dir, moved):
         change_tree(tree, f"{SERVICE}:{SERVICE}")
 

@@ -187,14 +187,17 @@ def test_a_member_does_not_start_empty_when_a_base_file_is_added_changed_or_forg
             f'[storage]\ndir = "{name}/store"\n[log]\ndir = "{name}/log"\n'
         )
     member.start("--data-dir=plain").wait_ready().kill()
-    assert "has a store in plain/storage" in read_refusal(
+    assert "has a store in plain/member/storage" in read_refusal(
         member, "--data-dir=plain", "--base-config=one.toml"
     )
 
     member.start("--base-config=one.toml").wait_ready().kill()
     assert f"last started with the base file {tmp_path}/one.toml" in read_refusal(member)
     assert f"has a store in {tmp_path}/one/store" in read_refusal(member, "--base-config=two.toml")
-    (tmp_path / "default.etcd/last-places").unlink()
+    (tmp_path / "default.etcd/member/last-places").unlink()
+    assert "this node has had data" in read_refusal(member)
+    for name in ("has-data", "revision-times"):
+        (tmp_path / "default.etcd/member" / name).unlink(missing_ok=True)
     member.start().wait_ready()
 
 
@@ -234,10 +237,9 @@ def test_rotation_creates_the_directory_and_a_further_destination_may_fail(membe
 def read_launcher_files(directory: pathlib.Path) -> dict[pathlib.Path, tuple[int, bytes]]:
     patterns = (
         "keyway.toml*",
-        "initial-cluster*",
-        "last-places*",
-        "member-stamp*",
-        "member/*",
+        "member/initial-cluster*",
+        "member/last-places*",
+        "member/keyway*",
         "fixtures/*/*",
     )
     files = [path for pattern in patterns for path in directory.glob(pattern)]

@@ -62,7 +62,7 @@ def test_the_store_of_a_stopped_member_gives_back_its_room(make_cluster, tmp_pat
     assert "the store takes" in ctl("defrag", "--data-dir", node.data_dir)
 
     assert room() < before / 2 or storage == "rocksdb"  # That one has compacted by itself.
-    assert {path.name for path in node.data_dir.iterdir()} == {"storage", "log", "proxy", "revision-times", "flight-record"}
+    assert {path.name for path in node.data_dir.iterdir()} == {"storage", "log", "proxy", "has-data", "revision-times", "flight-record"}
     node.start()
     assert everything(node.client) == expected
 

@@ -67,11 +67,7 @@ def test_a_sample_of_kills(scene: Scene, name: str) -> None:
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("name", "victim"),
-    [
-        pytest.param(name, victim, id=f"{name}-{victim.value}")
-        for name, row in TABLE.items()
-        for victim in (Victim if row.has_helper else [Victim.ALL])
-    ],
+    [pytest.param(name, victim, id=f"{name}-{victim.value}") for name in TABLE for victim in Victim],
 )
 def test_a_kill_at_each_operation(scene: Scene, victim: Victim) -> None:
     count = len(scene.run())

@@ -121,11 +121,12 @@ def test_a_first_start_that_cannot_listen_leaves_nothing_behind(make_cluster, po
     assert node.client.get(b"k").kvs[0].value == b"1"
 
 
-def test_a_member_whose_disk_is_not_mounted_does_not_start_empty(make_cluster):
+@pytest.mark.parametrize("is_inside", [False, True], ids=["beside_data_dir", "inside_data_dir"])
+@pytest.mark.parametrize("evidence", ["has-data", "revision-times"])  # Release 0.8 wrote only the second.
+def test_a_member_whose_disk_is_not_mounted_does_not_start_empty(make_cluster, is_inside, evidence):
     node = make_cluster(1, start=False).one
-    mount, disk = node.directory / "mount", node.directory / "disk"
+    mount, disk = (node.data_dir if is_inside else node.directory) / "mount", node.directory / "disk"
     mount.mkdir(parents=True)
-    node.data_dir.mkdir(mode=0o700, parents=True)
     node.storage_options = [f'dir = "{mount}/storage"']
     node.cluster.options["log_options"] = [*SMALL_LOG, f'dir = "{mount}/log"']
     node.start()
@@ -133,6 +134,7 @@ def test_a_member_whose_disk_is_not_mounted_does_not_start_empty(make_cluster):
     node.stop()
     mount.rename(disk)
     mount.mkdir()
+    (node.data_dir / ("revision-times" if evidence == "has-data" else "has-data")).unlink()
 
     for _ in range(2):
         assert node.launch().wait_exit() == 1
@@ -145,7 +147,8 @@ def test_a_member_whose_disk_is_not_mounted_does_not_start_empty(make_cluster):
     node.stop()
 
     shutil.rmtree(mount)
-    (node.data_dir / "revision-times").unlink()  # The message offers this.
+    for name in ("has-data", "revision-times"):  # The message offers this.
+        (node.data_dir / name).unlink(missing_ok=True)
     node.start()
     assert not node.client.get(b"k").kvs
 
@@ -198,7 +201,8 @@ def test_restore_defaults_to_the_directory_of_etcdutl(make_cluster, tmp_path, fl
     for words in (["save", f"--endpoints={node.endpoint}"], ["restore", members, *flags]):
         subprocess.run([paths.KEYWAYCTL, "snapshot", *words, "full.db"], cwd=tmp_path, check=True, timeout=60)
 
-    assert {path.name for path in (tmp_path / directory).iterdir()} >= {"storage", "log", "proxy"}
+    assert {path.name for path in (tmp_path / directory).iterdir()} == {"member", "proxy"}
+    assert (tmp_path / directory / "member/storage/data.mdb").exists()
 
 
 def test_force_new_cluster_does_not_split_a_restored_cluster(make_cluster, label, tmp_path):
