@@ -93,6 +93,8 @@ keyway_test(NAME plugin_host_test
 keyway_test(NAME offline_test
   SOURCES offline/etcd_replay_test.cc offline/offline_recovery_test.cc offline/state_import_test.cc offline/store_format_test.cc
   LIBS keyway_offline)
+keyway_test(NAME data_test SOURCES common/channel_test.cc data/member_directory_test.cc data/store_size_test.cc
+  LIBS keyway_data)
 keyway_test(NAME host_test
   SOURCES admission/delay_queues_test.cc admission/key_accesses_test.cc
           admission/ranking_test.cc memory/memory_policy_test.cc live/live_options_test.cc
@@ -103,7 +105,7 @@ keyway_test(NAME host_test
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
           telemetry/directory_probe_test.cc restart/restart_schedule_test.cc node/wakeup_probe_test.cc
           live/edited_options_test.cc restart/start_setup_test.cc
-          ../kernel/api/kernel_test.cc policy/closed_prefixes_test.cc data/store_size_test.cc
+          ../kernel/api/kernel_test.cc policy/closed_prefixes_test.cc
   LIBS keyway_memory keyway_policy keyway_reports keyway_restart)
 # These tests use a fake member, and link none of the kernel's replicated logic.
 keyway_test(NAME gates_test

@@ -21,17 +21,30 @@ absl::Status ExplainLocked(const std::string& path) {
       "command is running, wait for its end");
 }
 
+bool IsOpenedPath(int descriptor, const std::string& path) {
+  struct stat opened = {}, named = {};
+  return ::fstat(descriptor, &opened) == 0 && ::stat(path.c_str(), &named) == 0 &&
+         opened.st_dev == named.st_dev && opened.st_ino == named.st_ino;
+}
+
 }  // namespace
+
+bool DirectoryLock::Holds(const std::string& directory) const {
+  return std::ranges::any_of(descriptors_,
+                             [&](int descriptor) { return IsOpenedPath(descriptor, directory); });
+}
+
+bool DirectoryLock::IsIntact() const {
+  return std::ranges::all_of(paths_, [this](const std::string& path) { return Holds(path); });
+}
 
 // A directory takes only shared record locks, so each process takes one and then looks for another. Unlike flock(), this does
 // not conflict with scripts or with the rotation of logs.
 absl::Status DirectoryLock::Add(const std::string& directory) {
-  const auto is_at_path = [&](int descriptor) {
-    struct stat opened = {}, named = {};
-    return ::fstat(descriptor, &opened) == 0 && ::stat(directory.c_str(), &named) == 0 &&
-           opened.st_dev == named.st_dev && opened.st_ino == named.st_ino;
-  };
-  if (std::ranges::any_of(descriptors_, is_at_path)) return absl::OkStatus();
+  if (Holds(directory)) {
+    paths_.push_back(directory);
+    return absl::OkStatus();
+  }
   const int descriptor = ::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (descriptor < 0) {
     const bool is_absent = errno == ENOENT || errno == ENOTDIR || errno == EACCES || errno == ELOOP;
@@ -42,11 +55,12 @@ absl::Status DirectoryLock::Add(const std::string& directory) {
   const bool is_shared = ::fcntl(descriptor, F_OFD_SETLK, &own) == 0 &&
                          ::fcntl(descriptor, F_OFD_GETLK, &other) == 0 && other.l_type != F_UNLCK;
   // A failed command removes the directory that it has created.
-  if (is_shared || !is_at_path(descriptor)) {
+  if (is_shared || !IsOpenedPath(descriptor, directory)) {
     ::close(descriptor);
     return ExplainLocked(directory);
   }
   descriptors_.push_back(descriptor);
+  paths_.push_back(directory);
   return absl::OkStatus();
 }
 

@@ -22,12 +22,17 @@ class DirectoryLock {
 
   // Adds a directory. It does nothing if that is missing or unreadable.
   absl::Status Add(const std::string& directory);
+  // Returns false if a path now leads to another directory than the one that was locked, as after a mount.
+  [[nodiscard]] bool IsIntact() const;
   // Returns the descriptors, which then stay open across exec().
   [[nodiscard]] std::vector<int> PassOn() const;
   void Release();
 
  private:
+  [[nodiscard]] bool Holds(const std::string& directory) const;
+
   std::vector<int> descriptors_;
+  std::vector<std::string> paths_;
 };
 
 // Fails if a plugin holds the file LOCK in its directory. That also reveals a process on another machine.

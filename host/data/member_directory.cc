@@ -124,7 +124,7 @@ absl::Status MemberDirectory::Open(Access access) {
   DirectorySwap swap(paths_.directories, paths_.member_dir);
   KW_RETURN_IF_ERROR(access == Access::kRead ? swap.FinishCommitted() : swap.CleanUp());
   finished_command_ = swap.finished_command();
-  if (has_marks_ && access != Access::kRead) KW_RETURN_IF_ERROR(FinishPendingMoves(paths_));
+  if (!paths_.member_dir.empty() && access != Access::kRead) KW_RETURN_IF_ERROR(FinishPendingMoves(paths_));
   for (const PluginDirectory& directory : paths_.directories) {
     KW_RETURN_IF_ERROR(Lock(directory.path, creates));
     if (creates) DeleteAbandonedDownloads(directory.path);
@@ -210,7 +210,8 @@ absl::Status MemberDirectory::KeepEtcdOut() {
 }
 
 void MemberDirectory::UndoCreation() {
-  if (std::exchange(is_confirmed_, true)) return;
+  // A disk that was mounted meanwhile has brought the member's real files.
+  if (std::exchange(is_confirmed_, true) || !lock_.IsIntact()) return;
   // A crash must not leave the mark without a store.
   const fs::path mark = paths_.member_dir + layout::kHasDataFileName;
   if (std::ranges::contains(created_paths_, mark)) ::unlink(mark.c_str());

@@ -295,6 +295,8 @@ int TidyLogs(const std::string& path, const std::string& settings) {
 
 int Main(int argc, char** argv) {
   const mode_t user_umask = umask(kPrivateUmask);
+  // A script may repeat the command line of a running member.
+  if (argc > 1 && protocol::ParseDescriptorFlag(argv[argc - 1], protocol::kRequestFlag)) argv[--argc] = nullptr;
   std::vector<std::string> arguments(argv + 1, argv + argc);
   const bool is_restart_check = ReceiveRestartArguments(&arguments);
   if (arguments.size() == 3 && arguments[0] == kTidyLogsFlag) return TidyLogs(arguments[1], arguments[2]);

@@ -46,6 +46,10 @@ def test_the_process_keeps_its_name_and_flags(member):
     assert (process / "cmdline").read_text().split("\0")[:2] == [str(KEYWAY_ETCD), "--name=a"]
     assert "published local member to cluster through raft" in run.output()
 
+    flags = (process / "cmdline").read_text().split("\0")[1:-1]
+    run.kill()
+    member("a").start(*flags).wait_ready()
+
 
 def test_the_output_of_member_add_is_enough_to_join(member):
     a, b = member("a"), member("b")
