@@ -70,7 +70,8 @@ absl::Status RestoreAutomatically(const MemberPaths& paths, OfflineWork work,
   return absl::AbortedError(
       std::format("cannot restore [cluster] restore_from: {}. This node is still empty, and tries again at "
                   "its next start",
-                  std::string(status.message())));
+                  is_canceled() ? "the node is stopping, or its directories were replaced"
+                                : std::string(status.message())));
 }
 
 }  // namespace keyway

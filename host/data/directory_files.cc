@@ -55,6 +55,7 @@ absl::Status LinkPluginEntries(const std::filesystem::path& from, const std::fil
   std::error_code code;
   for (const std::filesystem::path& entry : layout::ListPluginEntries(from, &code)) {
     if (entry.filename() == entry_names::kLock) continue;
+    KW_RETURN_IF_ERROR(CheckNoForeignLinks(entry));
     const std::filesystem::path copy = to / entry.filename();
     const bool is_directory = !code && std::filesystem::is_directory(entry, code);
     if (!code && is_directory) std::filesystem::create_directory(copy, entry, code);

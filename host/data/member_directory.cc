@@ -132,7 +132,7 @@ absl::Status MemberDirectory::Open(Access access) {
   KW_ASSIGN_OR_RETURN(state_, ReadState());
   KW_ASSIGN_OR_RETURN(history_, ReadHistory());
   for (const PluginDirectory& directory : paths_.directories) {
-    if (!HasDataFiles(directory).value_or(true)) empty_directories_.push_back(directory);
+    if (!HasDataFiles(directory).value_or(true)) ++empty_count_;
   }
   return absl::OkStatus();
 }
@@ -209,13 +209,23 @@ absl::Status MemberDirectory::KeepEtcdOut() {
   return absl::OkStatus();
 }
 
+absl::Status MemberDirectory::BeginPlugins() {
+  if (!IsIntact())
+    return absl::UnavailableError("a directory of this member was replaced or mounted meanwhile. Try again");
+  for (const PluginDirectory& directory : paths_.directories) {
+    KW_RETURN_IF_ERROR(Lock(directory.path, /*creates=*/true));
+    if (!HasDataFiles(directory).value_or(true)) filled_directories_.push_back(directory);
+  }
+  return absl::OkStatus();
+}
+
 void MemberDirectory::UndoCreation() {
   // A disk that was mounted meanwhile has brought the member's real files.
-  if (std::exchange(is_confirmed_, true) || !lock_.IsIntact()) return;
+  if (std::exchange(is_confirmed_, true) || !IsIntact()) return;
   // A crash must not leave the mark without a store.
   const fs::path mark = paths_.member_dir + layout::kHasDataFileName;
   if (std::ranges::contains(created_paths_, mark)) ::unlink(mark.c_str());
-  for (const PluginDirectory& directory : empty_directories_) {
+  for (const PluginDirectory& directory : filled_directories_) {
     if (!DeletePluginEntries(directory).ok()) return;
     if (IsInsidePluginDirectory(directory.path)) ::rmdir(directory.path.c_str());
   }
@@ -225,7 +235,6 @@ void MemberDirectory::UndoCreation() {
 // ---- a restore -------------------------------------------------------------------------------------------
 
 absl::Status MemberDirectory::BeginRestore() {
-  empty_directories_.clear();  // A restore writes beside them, so its failure leaves nothing to delete there.
   if (!has_marks_ || ::access(restore_mark().c_str(), F_OK) == 0) return absl::OkStatus();
   KW_RETURN_IF_ERROR(CheckCanRecordData());
   created_paths_.insert(created_paths_.end(), {restore_mark(), restore_mark() + ".new"});
@@ -256,9 +265,11 @@ absl::Status MemberDirectory::EndRestore() const {
 
 // ---- an empty node ---------------------------------------------------------------------------------------
 
-// If the mark cannot be written, the operator has to empty the directories.
+// If the mark cannot be written, the operator has to empty the directories. The operator may also bring back a missing store
+// while the empty node runs, and its files must not be taken for that node's.
 void MemberDirectory::WriteEmptyMark(const std::string& files) {
   if (!has_marks_ || files.empty() || files == marked_files_) return;
+  if (history_ == DataHistory::kRecorded || !IsIntact()) return;
   if (WriteEntry(empty_mark(), files).ok()) marked_files_ = files;
 }
 

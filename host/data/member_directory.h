@@ -58,10 +58,8 @@ class MemberDirectory {
   // The command whose interrupted swap Open() has completed, or an empty string.
   [[nodiscard]] const std::string& finished_command() const { return finished_command_; }
   // The store or the log had no files, or both had none.
-  [[nodiscard]] bool lacked_files() const { return !empty_directories_.empty(); }
-  [[nodiscard]] bool lacked_all_files() const {
-    return empty_directories_.size() == paths_.directories.size();
-  }
+  [[nodiscard]] bool lacked_files() const { return empty_count_ != 0; }
+  [[nodiscard]] bool lacked_all_files() const { return empty_count_ == paths_.directories.size(); }
   [[nodiscard]] bool IsEncrypted() const;
 
   // Fails if RecordData() could not succeed.
@@ -73,6 +71,10 @@ class MemberDirectory {
   // Writes the file `proxy`. etcd refuses a directory that has it, and would otherwise serve an empty store from it.
   absl::Status KeepEtcdOut();
 
+  // Returns false if a directory was replaced since Open(), as by a mount. The state then describes other files.
+  [[nodiscard]] bool IsIntact() const { return lock_.IsIntact(); }
+  // Call it right before the plugins start. What they write into an empty directory then counts as created.
+  absl::Status BeginPlugins();
   // Removes what this process has created, unless that was confirmed. The plugins must have stopped.
   void UndoCreation();
   void ConfirmCreation() { is_confirmed_ = true; }
@@ -106,7 +108,8 @@ class MemberDirectory {
   MemberState state_ = MemberState::kData;
   DataHistory history_ = DataHistory::kRecorded;
   std::string finished_command_;
-  std::vector<PluginDirectory> empty_directories_;
+  size_t empty_count_ = 0;                           // Of the directories, as Open() has found them.
+  std::vector<PluginDirectory> filled_directories_;  // The plugins have found these empty.
   std::vector<std::filesystem::path> created_paths_;
   bool is_confirmed_ = false, is_finalized_ = false;
   std::string seen_files_, marked_files_;

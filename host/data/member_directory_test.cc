@@ -69,12 +69,53 @@ TEST_F(MemberFiles, TheLockExistsBeforeAnyFileAndAlsoCoversTheStoreAlone) {
 TEST_F(MemberFiles, AFailedStartKeepsTheFilesOfADiskThatWasMountedMeanwhile) {
   MemberDirectory directory(paths_);
   ASSERT_EQ(directory.Open(Access::kCreate), absl::OkStatus());
+  ASSERT_EQ(directory.BeginPlugins(), absl::OkStatus());
   std::filesystem::rename(root_ + "/disk", root_ + "/covered");
   Write("/disk/store/file");
 
+  directory.MarkEmptyNode();
+  EXPECT_FALSE(directory.DiscardEmptyNode());
   directory.UndoCreation();
 
   EXPECT_TRUE(std::filesystem::exists(root_ + "/disk/store/file"));
+}
+
+TEST_F(MemberFiles, AFailedStartDeletesOnlyWhatThePluginsHaveWritten) {
+  MemberDirectory directory(paths_);
+  ASSERT_EQ(directory.Open(Access::kCreate), absl::OkStatus());
+  Write("/disk/store/moved-in");
+  ASSERT_EQ(directory.BeginPlugins(), absl::OkStatus());
+  Write("/disk/log/new");
+
+  directory.UndoCreation();
+
+  EXPECT_TRUE(std::filesystem::exists(root_ + "/disk/store/moved-in"));
+  EXPECT_FALSE(std::filesystem::exists(root_ + "/disk/log"));
+}
+
+TEST_F(MemberFiles, TheFilesOfAMemberThatHasHadDataNeverCountAsThoseOfAnEmptyNode) {
+  Write("/data/has-data");
+  {
+    MemberDirectory directory(paths_);
+    ASSERT_EQ(directory.Open(Access::kCreate), absl::OkStatus());
+    EXPECT_EQ(directory.history(), DataHistory::kRecorded);
+    Write("/disk/store/moved-in");
+    directory.MarkEmptyNode();
+  }
+  EXPECT_EQ(ReadState(), MemberState::kData);
+}
+
+TEST_F(MemberFiles, RootInstallsNoFilesThroughAnotherUsersLink) {
+  if (::geteuid() != 0) GTEST_SKIP() << "only root can give a link away";
+  Write("/private/storage/secret");
+  Write("/data/has-data");
+  const std::string link = root_ + "/data/auto-restored";
+  std::filesystem::create_symlink(root_ + "/private", link);
+  ASSERT_EQ(::lchown(link.c_str(), 65534, 65534), 0);
+
+  EXPECT_FALSE(MemberDirectory(paths_).Open(Access::kChange).ok());
+
+  EXPECT_FALSE(std::filesystem::exists(root_ + "/disk/store/secret"));
 }
 
 }  // namespace

@@ -49,6 +49,7 @@ absl::Status FinishSetAside(const MemberPaths& paths) {
         marker.string() + " does not name a directory for a removed member's data. Delete that file");
   }
   const fs::path aside = marker.parent_path() / name;
+  KW_RETURN_IF_ERROR(CheckNoForeignLinks(aside));
   std::error_code code;
   fs::create_directory(aside, code);
   KW_RETURN_IF_ERROR(MakeFileStatus(code.value(), "create", aside));
@@ -77,6 +78,7 @@ absl::Status FinishAutomaticRestore(const MemberPaths& paths) {
   if (has_leftover) KW_RETURN_IF_ERROR(DeleteEntry(installed));
   KW_ASSIGN_OR_RETURN(const bool is_pending, IsEntryPresent(restored));
   if (!is_pending) return absl::OkStatus();
+  KW_RETURN_IF_ERROR(CheckNoForeignLinks(restored));
   // A release up to 0.7 may have installed one of them already.
   std::vector<PluginDirectory> pending;
   for (const PluginDirectory& directory : paths.directories) {

@@ -25,6 +25,7 @@ class Recovery {
   // Sends the plan, and carries it out once it is confirmed.
   absl::StatusOr<core::RecoveryPlan> Run(core::RecoveryKind kind, const protocol::Recover& request) {
     KW_RETURN_IF_ERROR(own_->Start());
+    work_.directory->ConfirmCreation();  // The operator may bring back missing files while the question is open.
     std::string error;
     const auto planned = core::PlanRecovery(kind, work_.core, own_->deps(), request.peer_urls, &error);
     if (!planned.has_value()) return absl::FailedPreconditionError(error);
@@ -38,7 +39,8 @@ class Recovery {
     work_.channel->Send(plan);
     KW_ASSIGN_OR_RETURN(const auto answer, work_.channel->Receive<protocol::Proceed>());
     if (plan.LosesMost() && !answer.accepts_loss) return absl::FailedPreconditionError(plan.ExplainLoss());
-    if (kind == core::RecoveryKind::kNewCluster) work_.directory->ConfirmCreation();
+    if (kind == core::RecoveryKind::kNewCluster && !work_.directory->IsIntact())
+      return absl::FailedPreconditionError("a directory of this member was replaced or mounted meanwhile. Nothing was changed");
     if (plan.needs_copy) KW_RETURN_IF_ERROR(OpenCopy(planned->measure_copy()));
     if (!planned->commit(result(), &error)) return absl::InternalError(error);
     return plan;
@@ -99,6 +101,7 @@ class Recovery {
 
 absl::Status RecoverMember(const OfflineWork& work, const protocol::Recover& request) {
   KW_RETURN_IF_ERROR(ConfirmOpenedData(work));
+  KW_RETURN_IF_ERROR(work.directory->BeginPlugins());
   Recovery recovery(work, work.directory->paths().directories);
   KW_RETURN_IF_ERROR(recovery.Run(core::RecoveryKind::kNewCluster, request).status());
   KW_ASSIGN_OR_RETURN(const std::string damaged, recovery.Install());

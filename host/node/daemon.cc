@@ -268,6 +268,7 @@ class Daemon {
       if (!ports.ok()) return Fail(ports);
     }
     if (const std::string fault = PrepareEncryption(); !fault.empty()) return Fail(fault);
+    if (const absl::Status begun = directory_->BeginPlugins(); !begun.ok()) return Fail(begun);
     if (config_.force_new_cluster) {
       const absl::Status forced = ForceNewCluster(config_, CoreConfigOf(config_, {}), {&loader_, &services_});
       if (!forced.ok()) return Fail(forced);
@@ -437,7 +438,9 @@ class Daemon {
     directory_->MarkEmptyNode();
     OfflineWork work = {.config = config_, .core = CoreConfigOf(config_, {}), .plugins = {&loader_, &services_}};
     work.core.policy.start.restore_incarnations = node.initial_incarnations();
-    const absl::Status status = RestoreAutomatically(directory_->paths(), work, [this] { return is_terminating_.load(); });
+    // A disk that is mounted meanwhile may bring data, which the backup must not replace.
+    const auto is_canceled = [this] { return is_terminating_.load() || !directory_->IsIntact(); };
+    const absl::Status status = RestoreAutomatically(directory_->paths(), work, is_canceled);
     has_restore_failed_ = !status.ok();
     if (is_terminating_.load()) return kExitOk;
     if (!status.ok()) return Fail(status);

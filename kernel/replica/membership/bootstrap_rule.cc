@@ -32,7 +32,7 @@ std::optional<std::string> FindOwnObjection(const CoreConfig& config) {
            "removed-N directories out of the data directory, the store's directory and the log's directory "
            "(--wal-dir). Then restart this node";
   }
-  if (start.misses_store && !start.restores_backup) {
+  if (start.misses_store) {
     return "this node has had data, but the directory of its store is empty, so it does not bootstrap an "
            "empty "
            "cluster. Check [storage] dir, and that its disk is mounted. To start without the data, delete "

@@ -31,6 +31,7 @@ TEST(BootstrapRule, TheNodesOwnEvidenceForbidsABootstrapInEveryState) {
     for (const std::string state : {"new", "auto", "existing"}) {
       CoreConfig config = MakeConfigWithState(state);
       config.policy.start.*evidence = true;
+      config.policy.start.restores_backup = state == "auto";  // A backup may be older than the missing data.
       const BootstrapDecision decision = DecideBootstrap(config, {.has_listened = true});
       EXPECT_EQ(decision.verdict, state == "new" ? BootstrapVerdict::kRefuse : BootstrapVerdict::kWait);
       EXPECT_EQ(decision.reason.find(remedy) != std::string::npos, state != "existing") << decision.reason;
