@@ -20,10 +20,9 @@ namespace fs = std::filesystem;
 // Release 0.8 needs these, so each has a link.
 constexpr const char* kLinkedNames[] = {
     "storage",        "log",           "initial-cluster.yaml", "cluster-token",
-    "members-of-dns", "adoption.json", "last-places"};
-constexpr const char* kUnlinkedNames[] = {"has-data",       "revision-times", "empty-node",
-                                          "restoring",      "set-aside",      "adopting",
-                                          "auto-restoring", "auto-restored",  "auto-installed"};
+    "members-of-dns", "adoption.json", "last-places",          "revision-times"};
+constexpr const char* kUnlinkedNames[] = {"has-data", "empty-node",     "restoring",     "set-aside",
+                                          "adopting", "auto-restoring", "auto-restored", "auto-installed"};
 constexpr size_t kMovedFileBytesMax = 16U << 20;
 
 bool IsOutsideMember(const fs::path& entry) {
@@ -124,15 +123,21 @@ absl::Status MoveIntoMember(const std::string& data_dir) {
   KW_RETURN_IF_ERROR(CheckNoForeignLinks(member));
   for (const char* name : names) KW_RETURN_IF_ERROR(MoveOneIntoMember(outside / name, member / name));
   KW_RETURN_IF_ERROR(SyncEntry(member));
-  UpdateRollbackLinks(data_dir, /*allows_rollback=*/true);
+  UpdateLinksIntoMember(data_dir);
   return SyncEntry(outside);
 }
 
-void UpdateRollbackLinks(const std::string& data_dir, bool allows_rollback) {
+void RemoveLinksIntoMember(const std::string& data_dir) {
+  for (const char* name : kLinkedNames) {
+    if (const fs::path link = fs::path(data_dir) / name; IsLinkIntoMember(link)) ::unlink(link.c_str());
+  }
+}
+
+void UpdateLinksIntoMember(const std::string& data_dir) {
   bool has_changed = false;
   for (const char* name : kLinkedNames) {
     const fs::path link = fs::path(data_dir) / name, target = fs::path("member") / name;
-    const bool is_needed = allows_rollback && ::access((data_dir / target).c_str(), F_OK) == 0;
+    const bool is_needed = ::access((data_dir / target).c_str(), F_OK) == 0;
     if (is_needed != IsLinkIntoMember(link))
       has_changed |= (is_needed ? ::symlink(target.c_str(), link.c_str()) : ::unlink(link.c_str())) == 0;
   }

@@ -6,8 +6,7 @@
 //
 //   DATA_DIR/member/keyway        Marks this layout.
 //   DATA_DIR/member/keyway-stamp  Release 0.8 refuses a directory with this file, unless it finds a store.
-//   DATA_DIR/storage, ...         Links into member/, through which that release finds the store. They exist while the cluster
-//                                 version allows a rollback.
+//   DATA_DIR/storage, ...         Links into member/. Through them, release 0.8 opens the store, or refuses it as too new.
 #pragma once
 
 #include <filesystem>
@@ -35,8 +34,9 @@ absl::Status MarkEtcdLayout(const std::string& data_dir, std::vector<std::filesy
 // release 0.8 has replaced links by files. A store or a log that is on another disk stays there.
 absl::Status MoveIntoMember(const std::string& data_dir);
 
-// Creates or removes the links. A volume without links is no error.
-void UpdateRollbackLinks(const std::string& data_dir, bool allows_rollback);
+// Links the files that exist, and removes the other links. A volume without links is no error.
+void UpdateLinksIntoMember(const std::string& data_dir);
+void RemoveLinksIntoMember(const std::string& data_dir);
 bool IsLinkIntoMember(const std::filesystem::path& entry);
 
 }  // namespace keyway

@@ -16,7 +16,6 @@
 #include "host/common/file_status.h"
 #include "host/times/time_file.h"
 #include "keyway/entry_names.hpp"
-#include "keyway/features.h"
 #include "keyway/files.hpp"
 #include "keyway/key_source.hpp"
 #include "layout/disk_files.h"
@@ -185,6 +184,7 @@ absl::Status MemberDirectory::CheckCanRecordData() const {
 }
 
 absl::Status MemberDirectory::RecordData() {
+  UpdateLinks();
   if (!has_marks_) return absl::OkStatus();
   const std::string mark = paths_.member_dir + layout::kHasDataFileName;
   KW_ASSIGN_OR_RETURN(const bool is_recorded, IsEntryPresent(mark));
@@ -193,13 +193,12 @@ absl::Status MemberDirectory::RecordData() {
   return WriteEntry(mark, kHasDataText);
 }
 
-void MemberDirectory::FollowClusterVersion(uint32_t version) {
-  if (version == 0 || is_finalized_ || paths_.member_dir == paths_.data_dir) return;
-  is_finalized_ = version > kClusterVersionFloor;
-  UpdateRollbackLinks(paths_.data_dir, !is_finalized_);
+void MemberDirectory::UpdateLinks() const {
+  if (paths_.member_dir != paths_.data_dir) UpdateLinksIntoMember(paths_.data_dir);
 }
 
 absl::Status MemberDirectory::KeepEtcdOut() {
+  UpdateLinks();
   const std::string path = paths_.data_dir + "/proxy";
   const layout::OpenFile file(path, O_WRONLY | O_CREAT | O_EXCL);
   if (file.get() < 0) return MakeFileStatus(errno == EEXIST || errno == ENOENT ? 0 : errno, "create", path);
@@ -229,6 +228,8 @@ void MemberDirectory::UndoCreation() {
     if (!DeletePluginEntries(directory).ok()) return;
     if (IsInsidePluginDirectory(directory.path)) ::rmdir(directory.path.c_str());
   }
+  // A first start leaves no links, so that keyway-etcd can remove the data directory.
+  if (!filled_directories_.empty() && lacked_all_files()) RemoveLinksIntoMember(paths_.data_dir);
   for (const fs::path& path : std::views::reverse(created_paths_)) (void)std::remove(path.c_str());
 }
 

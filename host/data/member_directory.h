@@ -66,8 +66,8 @@ class MemberDirectory {
   [[nodiscard]] absl::Status CheckCanRecordData() const;
   // Writes the mark has-data.
   absl::Status RecordData();
-  // Keeps the links of etcd's layout while the previous release could open the data. Call it repeatedly. 0 means unknown.
-  void FollowClusterVersion(uint32_t version);
+  // Updates the links of etcd's layout. RecordData() and KeepEtcdOut() do that too.
+  void UpdateLinks() const;
   // Writes the file `proxy`. etcd refuses a directory that has it, and would otherwise serve an empty store from it.
   absl::Status KeepEtcdOut();
 
@@ -111,7 +111,7 @@ class MemberDirectory {
   size_t empty_count_ = 0;                           // Of the directories, as Open() has found them.
   std::vector<PluginDirectory> filled_directories_;  // The plugins have found these empty.
   std::vector<std::filesystem::path> created_paths_;
-  bool is_confirmed_ = false, is_finalized_ = false;
+  bool is_confirmed_ = false;
   std::string seen_files_, marked_files_;
   std::chrono::steady_clock::time_point next_look_;
 };

@@ -357,7 +357,7 @@ class Daemon {
     if (may_have_been_used) directory_->ConfirmCreation();
     const times::TimeFileWriter time_file(status.ok() ? config_.member_dir() : "", &running.time_keeper, &logger_);
     if (status.ok()) restart_monitor_->Start(*keys_.table(), is_volatile, std::bind_front(&LiveConfig::NoteNextOptions, &*live_));
-    int code = status.ok() ? WaitForEnd(running, &readiness) : Fail(status);
+    int code = status.ok() ? WaitForEnd(&node, running.memory, &readiness) : Fail(status);
     restart_monitor_->Stop();
     signals_.end_within(kShutdownLimitS);
     const bool had_failed = node.failed();
@@ -373,7 +373,7 @@ class Daemon {
     if (code == kExitOk && node.failed() && !is_expected) code = Fail(node.failure(), node.failure_reason());
     waits_for_.store("the shutdown of the storage, log and remaining plugins");
     plugins->Stop();
-    if (may_have_been_used) directory_->FollowClusterVersion(running.cluster_version);
+    if (may_have_been_used) directory_->UpdateLinks();
     if (may_have_been_used && IsEmptyNode(node) && code != kRestartInPlace) directory_->MarkEmptyNode();
     if (has_restore_failed_) directory_->DiscardEmptyNode();
     if (code == kRestartInPlace && node.failure_reason() == FailureReason::kClusterLost)
@@ -484,8 +484,7 @@ class Daemon {
     return config_.members.size() > 1 || std::ranges::count_if(config_.plugins, serves) > 1;
   }
 
-  int WaitForEnd(const RunningNode& running, Readiness* readiness) {
-    core::MemberHandle* const node = running.node.get();
+  int WaitForEnd(core::MemberHandle* node, const MemoryGuard& memory, Readiness* readiness) {
     // A start that fails earlier, or that never makes the node a member, leaves no record in the data directory.
     bool is_recording = false;
     const auto open_recorder = [&] {
@@ -494,8 +493,7 @@ class Daemon {
     for (open_recorder(); !is_terminating_.load() && !node->failed(); open_recorder()) {
       directory_->TrackEmptyNode(IsEmptyNode(*node));
       RecordData(*node);
-      directory_->FollowClusterVersion(running.cluster_version);
-      live_->FollowMemoryLimit(running.memory.limit_bytes());
+      live_->FollowMemoryLimit(memory.limit_bytes());
       UpdateOptions(node, readiness->has_notified());
       readiness->Poll(node);
       if (!readiness->failure().empty()) return Fail(readiness->failure());

@@ -116,7 +116,6 @@ void NodeHost::OnRulesChanged(uint32_t kind) {
 void NodeHost::OnTick() {
   is_busy_ = activity_.WasBusy(kernel_.now_ns(), RealClock::ProcessCpuNs());
   NameMembersInLogs(kernel_.members());
-  deps_.cluster_version->store(kernel_.members().version(), std::memory_order_relaxed);
   reports_.Tick();
   UpdateAdmission();
   PolicyHost::OnTick();

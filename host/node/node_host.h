@@ -40,7 +40,6 @@ class NodeHost final : public PolicyHost {
     const RecorderSlot* recorder;
     const ConnectionSources* connections;
     std::atomic<bool>* is_everyone_admin;
-    std::atomic<uint32_t>* cluster_version;
   };
   NodeHost(const Kernel& kernel, const Dependencies& dependencies);
 

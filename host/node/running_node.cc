@@ -100,8 +100,7 @@ core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& 
                                              &plugin_ended,
                                              &services->recorder,
                                              &services->connections,
-                                             &services->is_everyone_admin,
-                                             &cluster_version};
+                                             &services->is_everyone_admin};
   core::CoreDeps deps = CoreDepsOf(plugins, *services);
   deps.measure_store_space = MakeStoreSpaceGauge(config, plugins.PluginOptions());
   deps.make_host = [host](const core::Kernel& kernel) {

@@ -27,7 +27,6 @@ struct RunningNode {
   // Stops the node, and then offers the observers its last requests.
   void Stop();
 
-  std::atomic<uint32_t> cluster_version = 0;  // As of the last tick, or 0 before the first.
   NodePresenter presenter;
   times::TimeKeeper time_keeper;
   Vitals vitals;

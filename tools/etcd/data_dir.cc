@@ -223,6 +223,9 @@ absl::Status DataDir::MigrateLayout(bool joins, std::vector<std::string>* warnin
   if (Exists(list)) KW_RETURN_IF_ERROR(DeleteEntry(list));
   KW_RETURN_IF_ERROR(MoveIntoMember(path_));
   ReadHistory();
+  if (std::error_code ignored; given_store_dir_.empty() && fs::is_symlink(StoreDir(), ignored))
+    warnings->push_back(StoreDir() +
+                        " is a link, so a copy of member/ is no backup. Move the store to that path");
   if (std::ranges::contains(ReadLines(member_ + "/set-aside"), entry_names::kSetAsidePrefix)) history_ = {};
   return CheckLinks();
 }

@@ -27,6 +27,7 @@
 #include "discovery.h"
 #include "discovery_service.h"
 #include "host/common/channel.h"
+#include "host/common/etcd_layout.h"
 #include "keyway/build_info.h"
 #include "keyway/process.hpp"
 #include "process/runtime.h"
@@ -325,6 +326,8 @@ int Main(int argc, char** argv) {
   Outside outside = {[](const Settings& all, const std::string&) { return DiscoverMembers(all); },
                      version == nullptr ? "" : version, data_dir.history(), DefaultRouteAddress()};
   outside.base = std::move(base);
+  // keywayd does not choose etcd's layout by itself.
+  if (settings.wants_config) outside.member_dir = FindMemberDirectory(DataDirOf(settings));
   if (settings.wants_check) return CheckAdoption(settings, outside, data_dir, &ReviewForAdoption);
   AliasFinder aliases;
   LogOutputs log;

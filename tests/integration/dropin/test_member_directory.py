@@ -43,10 +43,6 @@ def serve(one, value=None, *flags, program=KEYWAY_ETCD):
     return values
 
 
-def list_links(one):
-    return sorted(path.name for path in one.data_dir.iterdir() if path.is_symlink())
-
-
 def test_a_copy_is_a_backup_and_a_deletion_empties_the_member(member, program, tmp_path):
     a, directory = member("a"), tmp_path / "a/member"
     serve(a, "first", program=program)
@@ -84,13 +80,22 @@ def test_the_member_of_a_restored_directory_replaces_the_own_one(member, tmp_pat
 def test_the_offline_commands_find_the_member_from_the_data_directory(member, tmp_path):
     a = member("a")
     serve(a, "v")
-    assert list_links(a) == []
 
     assert "up to revision 2" in a.ctl("export", tmp_path / "export.db", f"--data-dir={a.data_dir}")
     assert "Finished" in a.ctl("defrag", f"--data-dir={a.data_dir}")
     assert "Done" in a.ctl("member", "recover", f"--data-dir={a.data_dir}", "--yes")
 
     assert serve(a) == ["v"]
+
+
+def test_the_printed_configuration_saves_its_token_where_keywayd_keeps_the_data(member):
+    a = member("a")
+    assert a.start("--print-config").wait_exit() == 0
+    assert f'token_file = "{a.data_dir}/cluster-token"' in a.run.output()
+
+    serve(a)
+    assert a.start("--print-config").wait_exit() == 0
+    assert f'token_file = "{a.data_dir}/member/cluster-token"' in a.run.output()
 
 
 def test_a_store_outside_a_deleted_member_is_not_served(member, tmp_path):
@@ -113,7 +118,6 @@ def test_a_directory_of_the_last_release_can_be_rolled_back_until_the_finalizati
     serve(a, "old", program=old_program)
 
     assert serve(a, "new") == ["old"]
-    assert {"storage", "log"} <= set(list_links(a))
     shutil.copytree(a.data_dir / "member", tmp_path / "bare/member")
     shutil.copytree(a.data_dir, tmp_path / "followed")  # Like scp, this follows the links.
     for copy in ("bare", "followed"):
@@ -124,9 +128,8 @@ def test_a_directory_of_the_last_release_can_be_rolled_back_until_the_finalizati
 
     a.start().wait_ready()
     wait_until("the finalization", lambda: "version 9" in a.ctl("cluster", "finalize"))
-    wait_until("the links are gone", lambda: not list_links(a))
     a.run.kill()
-    assert a.start(program=old_program).wait_exit() == 1
+    assert a.start(program=old_program).wait_exit() == 1 and "cluster version 9" in a.run.output()
     assert serve(a) == ["rolled-back"]
 
 

@@ -201,7 +201,7 @@ def test_restore_defaults_to_the_directory_of_etcdutl(make_cluster, tmp_path, fl
     for words in (["save", f"--endpoints={node.endpoint}"], ["restore", members, *flags]):
         subprocess.run([paths.KEYWAYCTL, "snapshot", *words, "full.db"], cwd=tmp_path, check=True, timeout=60)
 
-    assert {path.name for path in (tmp_path / directory).iterdir()} == {"member", "proxy"}
+    assert {path.name for path in (tmp_path / directory).iterdir()} == {"member", "storage", "log", "proxy"}
     assert (tmp_path / directory / "member/storage/data.mdb").exists()
 
 
