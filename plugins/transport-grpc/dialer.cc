@@ -32,8 +32,9 @@ Dialer::Dialer(Io* io, std::shared_ptr<Peer> peer)
       peer_(std::move(peer)),
       id_text_(Hex(peer_->id)),
       random_(std::random_device{}()),
-      round_{.connect_timeout_ns = io->options().connect_timeout_ns},
-      errors_(io->host(), peer_->id) {}
+      errors_(io->host(), peer_->id) {
+  round_.connect_timeout_ns = io->options().connect_timeout_ns;
+}
 
 Dialer::~Dialer() { CloseChannel(); }
 
