@@ -106,7 +106,7 @@ absl::Status MemberDirectory::Lock(const std::string& directory, bool creates) {
 }
 
 absl::Status MemberDirectory::Open(Access access) {
-  const bool creates = access == Access::kCreate;
+  const bool creates = access == Access::kRestore || access == Access::kCreate;
   if (has_marks_) {
     KW_RETURN_IF_ERROR(Lock(paths_.data_dir, creates));
     KW_ASSIGN_OR_RETURN(const bool has_etcd_layout, IsEntryPresent(paths_.data_dir + kEtcdLayoutMark));
@@ -125,7 +125,7 @@ absl::Status MemberDirectory::Open(Access access) {
   finished_command_ = swap.finished_command();
   if (!paths_.member_dir.empty() && access != Access::kRead) KW_RETURN_IF_ERROR(FinishPendingMoves(paths_));
   for (const PluginDirectory& directory : paths_.directories) {
-    KW_RETURN_IF_ERROR(Lock(directory.path, creates));
+    KW_RETURN_IF_ERROR(Lock(directory.path, access == Access::kCreate));
     if (creates) DeleteAbandonedDownloads(directory.path);
   }
   KW_ASSIGN_OR_RETURN(state_, ReadState());
@@ -236,10 +236,14 @@ void MemberDirectory::UndoCreation() {
 // ---- a restore -------------------------------------------------------------------------------------------
 
 absl::Status MemberDirectory::BeginRestore() {
-  if (!has_marks_ || ::access(restore_mark().c_str(), F_OK) == 0) return absl::OkStatus();
-  KW_RETURN_IF_ERROR(CheckCanRecordData());
-  created_paths_.insert(created_paths_.end(), {restore_mark(), restore_mark() + ".new"});
-  return WriteEntry(restore_mark(), kRestoreMarkHeader);
+  if (has_marks_ && ::access(restore_mark().c_str(), F_OK) != 0) {
+    KW_RETURN_IF_ERROR(CheckCanRecordData());
+    created_paths_.insert(created_paths_.end(), {restore_mark(), restore_mark() + ".new"});
+    KW_RETURN_IF_ERROR(WriteEntry(restore_mark(), kRestoreMarkHeader));
+  }
+  for (const PluginDirectory& directory : paths_.directories)
+    KW_RETURN_IF_ERROR(Lock(directory.path, /*creates=*/true));
+  return absl::OkStatus();
 }
 
 absl::Status MemberDirectory::MarkRestoredFiles() const {

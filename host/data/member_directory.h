@@ -40,9 +40,10 @@ enum class DataHistory : uint8_t { kNone, kSetAside, kRecorded };
 class MemberDirectory {
  public:
   enum class Access : uint8_t {
-    kRead,    // It only completes changes that are committed.
-    kChange,  // It also deletes the work of interrupted commands.
-    kCreate,  // It also creates missing directories.
+    kRead,     // It only completes changes that are committed.
+    kChange,   // It also deletes the work of interrupted commands.
+    kRestore,  // It also creates the data directory. BeginRestore() creates the others.
+    kCreate,   // It creates all missing directories.
   };
 
   // `inherited_locks` are those of keyway-etcd.
@@ -79,7 +80,8 @@ class MemberDirectory {
   void UndoCreation();
   void ConfirmCreation() { is_confirmed_ = true; }
 
-  // Writes the mark `restoring`, so that a node without data refuses to start after an interruption.
+  // Writes the mark `restoring`, so that a node without data refuses to start after an interruption. The directories of the
+  // store and the log are created after it.
   absl::Status BeginRestore();
   // Call it when the new files of the DirectorySwap are complete and closed.
   [[nodiscard]] absl::Status MarkRestoredFiles() const;

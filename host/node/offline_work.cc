@@ -117,7 +117,7 @@ absl::Status ServeRequest(const protocol::Request& request, protocol::Channel* c
   const bool creates = maybe_restore != nullptr || std::holds_alternative<protocol::Adopt>(request.work);
   MemberDirectory directory(MemberPaths::Of(loaded.config, loaded.options));
   absl::Status status = directory.Open(only_reads ? Access::kRead
-                                       : creates  ? Access::kCreate
+                                       : creates  ? Access::kRestore
                                                   : Access::kChange);
   if (only_reads) directory.ConfirmCreation();
   if (status.ok() && (!is_defrag || directory.IsEncrypted()))
