@@ -68,6 +68,8 @@ absl::Status CreateWorkDirectory(const fs::path& path) {
 }
 
 absl::Status CheckWorkHasNoForeignLinks(const fs::path& directory) {
+  if (std::error_code ignored; fs::is_symlink(GetWorkPath(directory), ignored))
+    return absl::FailedPreconditionError(GetWorkPath(directory).string() + " is a link. Delete it");
   for (const char* name : {kNewName, kReadyName, kOldName})
     KW_RETURN_IF_ERROR(CheckNoForeignLinks(GetWorkPath(directory) / name));
   return absl::OkStatus();

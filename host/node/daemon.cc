@@ -381,10 +381,13 @@ class Daemon {
     return code;
   }
 
-  // A member that has joined may still give up its ID and bootstrap, until it has received data.
+  // A member may still give up its ID and bootstrap: one that has joined until it has received data, and one of several
+  // initial members until the first election.
   void RecordData(const core::MemberHandle& node) {
     const bool joins = config_.join_existing || config_.policy.start.is_auto;
-    if (!must_record_data_ || IsEmptyNode(node) || (joins && __atomic_load_n(&node.state()->serving, __ATOMIC_RELAXED) == 0)) return;
+    if (!must_record_data_ || IsEmptyNode(node)) return;
+    if (joins && __atomic_load_n(&node.state()->serving, __ATOMIC_RELAXED) == 0) return;
+    if (config_.members.size() > 1 && __atomic_load_n(&node.state()->raft_term, __ATOMIC_RELAXED) <= 1) return;
     must_record_data_ = false;
     if (const absl::Status status = directory_->RecordData(); !status.ok())
       Log(&logger_, KW_LOG_WARN, "data_mark_not_written", {{"reason", std::string(status.message())}});

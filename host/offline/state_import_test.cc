@@ -263,8 +263,8 @@ class ImportedIndexTest : public StateImportTest {
     config.steps.index_segment_bytes = 128;
     auto member = std::make_unique<TestMember>(0, config);
     // The revision was bumped beyond the last record.
-    std::vector<std::string> items = {Head("b", kLastRevision + 50, compact_revision), Encode(protocol::Lease{7, 60, 20})};
-    PutVarint(&items.front(), cluster_version);
+    std::vector<std::string> items = {Head("b", kLastRevision + 50, compact_revision, cluster_version),
+                                      Encode(protocol::Lease{7, 60, 20})};
     for (int64_t revision = 2; revision <= kLastRevision; ++revision) {
       items.push_back(Version("key" + std::to_string(revision * 7 % 3000), revision));
       if (revision % 5 != 0) continue;

@@ -34,10 +34,9 @@ std::optional<std::string> FindOwnObjection(const CoreConfig& config) {
   }
   if (start.misses_store) {
     return "this node has had data, but the directory of its store is empty, so it does not bootstrap an "
-           "empty "
-           "cluster. Check [storage] dir, and that its disk is mounted. To start without the data, delete "
-           "the "
-           "files has-data and revision-times in the data directory or its member/. Then restart this node";
+           "empty cluster. Check [storage] dir, and that its disk is mounted. To start without the data, "
+           "delete the files has-data and revision-times in the data directory or its member/. Then restart "
+           "this node";
   }
   // With state = "new", the option has no effect on an initial member.
   if (start.is_auto && config.policy.is_read_replica) return "a read replica waits until the cluster exists";

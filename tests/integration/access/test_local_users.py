@@ -123,7 +123,7 @@ def test_etcd_writes_its_configuration_through_no_link(node, tmp_path):
     said = refusal(paths.BUILD / "bin" / "etcd", f"--data-dir={tmp_path / 'data'}")
 
     # The node has read the configuration, which the failed start has then removed.
-    assert other.read_text() == "of root" and "data/storage" in said
+    assert other.read_text() == "of root" and "data/member/storage" in said
     assert list((tmp_path / "data").glob("keyway.toml*")) == []
 
 

@@ -60,6 +60,13 @@ def test_times_are_exact_survive_a_crash_and_end_with_their_store(make_cluster):
     node.stop()
     for name in ("storage", "log"):
         shutil.rmtree(node.data_dir / name)
+    # The new store does not start beside the records of the old one, so the file returns afterwards.
+    earlier_notes = file.read_bytes()
+    file.unlink()
+    (node.data_dir / "has-data").unlink()
+    node.start()
+    node.stop()
+    file.write_bytes(earlier_notes)
     node.start()
     write_versions(node, "uvwxyz")
     assert "knows no revision" in run_ctl(node, "get", "k", "--time", times["b"], code=1).stderr

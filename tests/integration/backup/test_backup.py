@@ -228,8 +228,10 @@ def test_what_does_not_fit_is_refused_and_nothing_is_written(make_cluster, tmp_p
     assert {path.suffix for path in tmp_path.iterdir()} == {"", ".db", ".inc"}  # No .part is left.
 
     # A directory that is in use stays as it is.
+    assert "stop the member first" in restore(node, full, code=1)
+    node.stop()
     assert "is not empty" in restore(node, full, code=1)
-    assert node.client.get(b"k").kvs
+    assert node.start().client.get(b"k").kvs
 
 
 # A note came afterwards. Until it was read, the other two had founded an empty cluster, and served it.

@@ -49,7 +49,7 @@ def test_a_damaged_value_restores_nothing_and_the_next_attempt_works(make_cluste
     assert "checksum does not match" in restore(node, damaged, "--dry-run", code=3)
 
     restore(node, backup, "--keep-revisions")
-    assert "checksum does not match" in restore(node, damaged, code=3)
+    assert "checksum does not match" in restore(node, damaged, "--replace", code=3)
     node.start()
     assert hash_at(node, 41) == hash_at(source, 41)
 

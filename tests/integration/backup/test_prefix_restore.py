@@ -183,7 +183,8 @@ def test_settings_that_were_copied_from_the_source_are_refused(
     ):
         assert text in restore(source, *words, flag, code=BAD_ARGUMENTS)
     assert "needs --prefix" in restore(source, words[0], STOPPED, code=BAD_ARGUMENTS)
-    assert "belongs to the source's member" in restore(source, *words, code=BAD_INPUT)
+    assert "belongs to the source's member" in restore(source, *words, "--dry-run", code=BAD_INPUT)
+    assert "another process uses this directory" in restore(source, *words, code=1)
     (tmp_path / "manual").mkdir()
     save(source, tmp_path / "manual/other.db")
     targets = {

@@ -57,6 +57,7 @@ def node(tmp_path):
 def test_secrets_are_masked_in_the_process_arguments(node, flags):
     run = node.start(*flags, "--discovery-password", "s3cond", "--name", "a").wait_ready()
     arguments = pathlib.Path(f"/proc/{run.process.pid}/cmdline").read_text().split("\0")[:-1]
+    assert arguments.pop().startswith("--request-fd=")
     masked = [flag.replace("s3=cret", "*******") for flag in flags]
     assert arguments[-len(flags) - 4 :] == [*masked, "--discovery-password", "******", "--name", "a"]
     assert 'token = "s3=cret"' in (node.directory / "data" / "keyway.toml").read_text()

@@ -257,14 +257,14 @@ discard_untouched_node() {
     [ -z "$was_active" ] || systemctl start --no-block keyway
     refuse_without_replace "$problem"
   fi
-  for file in storage log flight-record plugin-fault revision-times cluster-token proxy; do rm -rf "${used:?}/$file"; done
+  for file in storage log flight-record plugin-fault revision-times has-data cluster-token proxy; do rm -rf "${used:?}/$file"; done
 }
 
 check_data_directory() {
   # Every data directory of Keyway has the file "proxy" or the directory "storage".
   if [ ! -e "$data_dir/proxy" ] && [ ! -d "$data_dir/storage" ]; then
     for file in "$data_dir"/*; do
-      case ${file##*/} in lost+found | before-cluster-* | flight-record | plugin-fault | revision-times | '*') continue ;; esac
+      case ${file##*/} in lost+found | before-cluster-* | flight-record | plugin-fault | revision-times | has-data | '*') continue ;; esac
       fail "the data directory contains $file, which is not Keyway's. Nothing was changed."
     done
   fi

@@ -233,7 +233,8 @@ TEST_F(EtcdFiles, WarnsOfWhatIsDroppedAndRefusesACorruptAlarmAndAnOldEtcd) {
   buckets["cluster"]["downgrade"] = R"({"target-version":"3.5.0","enabled":true})";
   ASSERT_EQ(Open(), absl::OkStatus());
   EXPECT_EQ(copy->warnings().size(), 2U);
-  EXPECT_TRUE(HasInTail("s\6\1\2"));
+  EXPECT_EQ(copy->DescribeImport().minor_version, 6U);
+  EXPECT_EQ(copy->DescribeImport().full_members, std::vector<uint64_t>{2});
   buckets["alarm"][NumberField(1, 2) + NumberField(2, KW_ALARM_CORRUPT)] = "";
   EXPECT_TRUE(absl::IsFailedPrecondition(Open()));
   buckets.erase("alarm");
