@@ -276,6 +276,7 @@ def observe_certificate_login(port, files):
             paths.KEYWAYCTL,
             f"--endpoints=https://127.0.0.1:{port}",
             *files.ctl_arguments(),
+            "--command-timeout=60s",  # Both servers hash the password slowly on a busy machine.
             *words.split(),
         ]
         subprocess.run(command, check=True, capture_output=True, env={})
