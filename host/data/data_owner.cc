@@ -111,7 +111,8 @@ bool HasFilesOfRoot(const std::string& directory) {
 absl::Status CheckNotLockedOutByRoot(const std::string& path, int access) {
   struct stat status = {};
   if (::stat(path.c_str(), &status) != 0 || status.st_uid != 0) return absl::OkStatus();
-  if (::faccessat(AT_FDCWD, path.c_str(), access, AT_EACCESS) == 0) return absl::OkStatus();
+  // Old seccomp profiles refuse the check itself with EPERM.
+  if (::faccessat(AT_FDCWD, path.c_str(), access, AT_EACCESS) == 0 || errno == EPERM) return absl::OkStatus();
   return absl::PermissionDeniedError(
       std::format("{0} belongs to root, and this user cannot write to it. Root may have run keywayd here. "
                   "Run as root: chown -R {1} {0}",

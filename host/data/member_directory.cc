@@ -178,6 +178,7 @@ bool MemberDirectory::IsEncrypted() const {
 absl::Status MemberDirectory::CheckCanRecordData() const {
   if (!has_marks_ || ::faccessat(AT_FDCWD, paths_.member_dir.c_str(), W_OK | X_OK, AT_EACCESS) == 0)
     return absl::OkStatus();
+  if (errno == EPERM) return absl::OkStatus();  // Old seccomp profiles refuse the check itself.
   return absl::FailedPreconditionError(
       "[node] data_dir " + paths_.data_dir +
       " must be a directory that this user can write to. The member records there that it has data");

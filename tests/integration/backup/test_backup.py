@@ -379,7 +379,7 @@ def test_an_etcd_starts_from_a_member_that_cannot(make_cluster, need, label, tmp
     cluster = make_cluster(3, storage=storage, tls="0")
     last = cluster.followers()[0]
     put_all(last.client)
-    assert "is in use by a running node" in ctl("export", tmp_path / "no.db", "--data-dir", last.data_dir, code=1)
+    assert "stop the member first" in ctl("export", tmp_path / "no.db", "--data-dir", last.data_dir, code=1)
     for number in range(100):
         last.client.put(b"late/%d" % number, b"v")
     expected = everything(last.client)
