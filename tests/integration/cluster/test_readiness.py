@@ -51,7 +51,8 @@ def manager(tmp_path):
 def test_no_signal_passes_however_long_the_publication_takes(make_cluster, manager, need):
     """The leader's disk is stalled, so it confirms reads but commits nothing."""
     need(peers.etcdctl)
-    cluster = make_cluster(1, start=False, tls="0", election_ms=500)
+    # The second voter must return within an election timeout, because a stalled disk allows no election.
+    cluster = make_cluster(1, start=False, tls="0", election_ms=2000)
     leader = cluster.one
     stall, _ = leader.flush_switches()
     leader.start()

@@ -95,7 +95,9 @@ def test_defrag_follows_a_change_of_engine(node: Any) -> None:
 def test_defrag_does_not_replace_a_store_that_contains_the_log(make_cluster: Any) -> None:
     node = make_cluster(1, storage="lmdb", tls="0", encryption="0").one
     assert node.stop() == 0
-    node.storage_options = [f'dir = "{node.data_dir}"']
+    # The engine refuses any other name in its directory, so the configuration would be invalid.
+    log = (node.data_dir / "log").rename(node.data_dir / "storage/removed-1")
+    node.cluster.options["log_options"] = [f'dir = "{log}"']
     node.config_path.write_text(node.config())
 
     assert "cannot be replaced" in ctl("defrag", "--config", node.config_path, code=1)
