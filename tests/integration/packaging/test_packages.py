@@ -155,7 +155,7 @@ def test_data_and_configuration_outlive_upgrade_and_removal(packages, make_root)
     assert root.services_asked() == ["stop"]
     assert root.run("tail", "-n1", "/etc/keyway/keyway.toml") == "# mine\n"
     assert "The data in /var/lib/keyway is kept" in root.run("dpkg", "--purge", "keyway")
-    assert root.run("ls", "/var/lib/keyway") == "flight-record\nlog\nproxy\nrevision-times\nstorage\n"
+    assert root.run("ls", "/var/lib/keyway") == "flight-record\nhas-data\nlog\nproxy\nrevision-times\nstorage\n"
     assert root.run("sh", "-c", "ls /etc/keyway 2>&1 || true").endswith("No such file or directory\n")
 
 
