@@ -27,7 +27,8 @@ absl::StatusOr<SwapPlan> PlanRestore(const MemberDirectory& directory, const Res
     case MemberState::kEmptyNode:
     case MemberState::kRestoreInterrupted:
     case MemberState::kRestoreInstalled:
-      plan.keeps_old_files = directory.lacked_all_files();  // An operator may copy data there meanwhile.
+      // An operator may copy data there meanwhile.
+      plan.keeps_old_files = directory.lacked_all_files();
       return plan;
     case MemberState::kLogOnly:
     case MemberState::kData:
