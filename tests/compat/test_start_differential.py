@@ -276,10 +276,13 @@ def observe_certificate_login(port, files):
             paths.KEYWAYCTL,
             f"--endpoints=https://127.0.0.1:{port}",
             *files.ctl_arguments(),
-            "--command-timeout=60s",  # Both servers hash the password slowly on a busy machine.
+            # On a busy machine, both servers are slow to shake hands and to hash the password.
+            "--dial-timeout=60s",
+            "--command-timeout=60s",
             *words.split(),
         ]
-        subprocess.run(command, check=True, capture_output=True, env={})
+        done = subprocess.run(command, check=False, capture_output=True, text=True, env={})
+        assert done.returncode == 0, done.stderr
     with Client(f"127.0.0.1:{port}", files) as client:
         return can_put(client)
 
