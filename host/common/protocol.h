@@ -189,6 +189,8 @@ struct Head {
   bool is_auth_enabled = false;
   uint64_t auth_revision = 0, cluster_version = 0;
   int64_t backup_revision = 0;  // The revision before a bump.
+  bool ends_sessions =
+      false;  // See State::EndSessions(). The new cluster then begins at the version that has that.
 };
 
 // Only a copy of prefixes has it. See keyway/prefix_copy_origin.h.

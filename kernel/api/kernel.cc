@@ -64,6 +64,10 @@ bool KernelView::awaits_state() const {
   return self_->awaits_data || self_->awaits_auth || service_->availability.ExpectsConfirmation();
 }
 
+std::expected<TargetChanges, std::string> KernelView::PreviewRestore(const restore::Target& target) const {
+  return CompareTarget(*state_, target);
+}
+
 bool KernelView::MayHaveOldUsers() const { return service_->availability.MayHaveOldUsers(); }
 
 Outcome KernelView::Authorize(const kw_request& request) const { return Permission(*state_, request); }
@@ -109,6 +113,13 @@ std::unique_ptr<mvcc::RangeReader> Kernel::BeginRange(const kw_range& range, Rep
 void Kernel::ProposeCompaction(int64_t revision) {
   std::string command;
   EncodeCompactProposal({.origin = identity().member_id}, revision, &command);
+  service_->proposals.AddOwn(command);
+}
+
+void Kernel::ProposeRestoreRuleEnd(std::string_view name) {
+  KW_CHECK(name != restore::kProgressRule);  // Only a step of the restore may open the cluster.
+  std::string command;
+  EncodeRuleProposal({.origin = identity().member_id}, MakeRestoreRule(name), /*removes=*/true, &command);
   service_->proposals.AddOwn(command);
 }
 

@@ -42,6 +42,8 @@ class Kernel : public KernelView {
   // A proposal can be lost, as in a change of leader. Watch the state, and propose again.
 
   void ProposeCompaction(int64_t revision);
+  // Removes a rule of the kind KW_RULE_RESTORE.
+  void ProposeRestoreRuleEnd(std::string_view name);
   // It has no effect on an alarm that a client has raised.
   void ProposeAlarmEnd(const Alarm& alarm);
   // On the leader, promotes or removes a member. It fails if the change is unsafe, or with LEADER_CHANGED if the change

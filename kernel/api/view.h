@@ -15,6 +15,7 @@
 #include "kernel/auth/access.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/self.h"
+#include "kernel/state/restore_target.h"
 #include "kernel/state/state.h"
 
 namespace keyway::core {
@@ -77,6 +78,8 @@ class KernelView {
   const Rules& rules() const { return state_->rules; }
   const Quotas& quotas() const { return state_->quotas; }
   const ClosedPrefixes& closed_prefixes() const { return state_->closed_prefixes; }
+  const Closure& closure() const { return state_->closure; }
+  std::expected<TargetChanges, std::string> PreviewRestore(const restore::Target& target) const;
   // Visits the prefixes of `key` that have an enforced quota, innermost first, until `visit` returns false.
   void VisitEnforcedPrefixes(std::string_view key, absl::FunctionRef<bool(std::string_view)> visit) const;
 

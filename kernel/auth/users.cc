@@ -78,6 +78,33 @@ void Users::SkipRevisions(uint64_t count) {
   items_.push_back({0, std::move(before), EncodeSettings()});
 }
 
+void Users::RestoreUser(std::string_view name, const User* maybe_user) {
+  std::string settings = EncodeSettings();
+  ++revision_;
+  std::optional<User> user;
+  if (maybe_user != nullptr) {
+    const User* const known = FindUser(name);
+    user = *maybe_user;
+    user->id = known != nullptr ? known->id : ++last_id_;
+    const bool keeps_password = known != nullptr && known->secret == user->secret && known->no_password == user->no_password;
+    user->since = keeps_password ? known->since : revision_;
+  }
+  Replace(&users_, name, user.has_value() ? &*user : nullptr);
+  items_.push_back({0, std::move(settings), EncodeSettings()});
+}
+
+void Users::RestoreRole(std::string_view name, const Role* maybe_role) {
+  std::string settings = EncodeSettings();
+  ++revision_;
+  std::optional<Role> role;
+  if (maybe_role != nullptr) {
+    const Role* const known = FindRole(name);
+    role = Role{known != nullptr ? known->id : ++last_id_, maybe_role->permissions, RightsOf(maybe_role->permissions)};
+  }
+  Replace(&roles_, name, role.has_value() ? &*role : nullptr);
+  items_.push_back({0, std::move(settings), EncodeSettings()});
+}
+
 Outcome Users::Do(const Change& change) {
   switch (change.kind) {
     case ChangeKind::kEnable:

@@ -27,6 +27,7 @@ struct Permission {
   uint32_t kind = KW_PERMISSION_READ;
   std::string key, end;  // As in kw_range.
   bool IsOfSameKeys(const Permission& other) const { return key == other.key && end == other.end; }
+  friend bool operator==(const Permission&, const Permission&) = default;
 };
 
 // ---- changes ---------------------------------------------------------------------------------------------
@@ -99,6 +100,11 @@ class Users {
   bool is_changing() const { return each_.has_value(); }
   // Raises the revision above those in the tokens of a lost site, so that a later password change ends those tokens too.
   void SkipRevisions(uint64_t count);
+
+  // For a restore, which has checked the result as a whole. Each adds or replaces the entry, or deletes it if the pointer
+  // is null. The IDs and `since` are ignored. A user keeps its tokens unless its password changes.
+  void RestoreUser(std::string_view name, const User* maybe_user);
+  void RestoreRole(std::string_view name, const Role* maybe_role);
 
   bool is_enabled() const { return is_enabled_; }
   uint64_t revision() const { return revision_; }  // Grows with each change.

@@ -69,6 +69,8 @@ void PublishedState::Update() {
       !parts_.damage->what().empty() || parts_.damage->IsCorrupt() || upkeep.HasAlarm(KW_ALARM_CORRUPT);
   Store<uint64_t>(&state_.corrupt, is_corrupt ? 1 : 0);
   Store<uint64_t>(&state_.no_space, upkeep.HasAlarm(KW_ALARM_NO_SPACE) ? 1 : 0);
+  const bool is_before_witnesses = parts_.availability->IsBeforeWitnesses();
+  Store<uint64_t>(&state_.closed, is_before_witnesses ? uint32_t{KW_CLOSED_WAITING} : parts_.state->closure.reason());
   UpdateLeader();
   if (parts_.self->awaits_data && HasAwaitedData()) parts_.self->awaits_data = false;
   if (state_.serving == 0 && (!parts_.self->awaits_auth || HasRootUser(*parts_.state))) UpdateServing();

@@ -102,6 +102,15 @@ void LeaseTable::SetCheckpoint(int64_t id, int64_t left_s) {
   if (is_by_ttl) PutByTtl(id, &lease);
 }
 
+bool LeaseTable::IsEnded(int64_t id) const {
+  const auto at = leases_.find(id);
+  return at != leases_.end() && at->second.is_ended != 0;
+}
+
+void LeaseTable::End(int64_t id) {
+  if (const auto at = leases_.find(id); at != leases_.end()) at->second.is_ended = 1;
+}
+
 // ---- leader only ----
 
 void LeaseTable::Promote(int64_t now_ms, int64_t extend_ms) {
@@ -113,7 +122,7 @@ void LeaseTable::Promote(int64_t now_ms, int64_t extend_ms) {
 
 void LeaseTable::RestartClocks(int64_t now_ms) {
   promoted_ms_ = now_ms - paused_ms_;
-  leadership_ = (leadership_ + 1) % (uint64_t{1} << 29);
+  leadership_ = (leadership_ + 1) % (uint64_t{1} << 28);
   if (leadership_ == 0) leadership_ = 1;
 }
 

@@ -60,6 +60,9 @@ class LeaseTable final : public mvcc::LeaseKeys {
   int64_t Checkpoint(int64_t id) const;
   std::vector<int64_t> ListCheckpointed() const;
   void SetCheckpoint(int64_t id, int64_t left_s);
+  // An ended lease keeps its keys until it expires, but its owner cannot renew it any more.
+  bool IsEnded(int64_t id) const;
+  void End(int64_t id);
 
   // ---- leader only ----
   // Every lease gets its checkpoint or its full TTL from now, plus `extend_ms`.
@@ -107,7 +110,8 @@ class LeaseTable final : public mvcc::LeaseKeys {
   struct Lease {
     uint64_t ttl_s : 34;
     uint64_t is_reported : 1;  // Ran out: no renewal any more.
-    uint64_t leadership : 29;  // In by_time_ since this one; 0: in by_ttl_.
+    uint64_t is_ended : 1;
+    uint64_t leadership : 28;  // In by_time_ since this one; 0: in by_ttl_.
     int64_t time_ms;           // In by_time_: the expiry, then the next report.
   };
   static_assert(sizeof(Lease) == 16 && kLeaseTtlMaxSeconds < int64_t{1} << 34);

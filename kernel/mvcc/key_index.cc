@@ -239,6 +239,11 @@ void KeyIndex::AddToTotals(uint32_t leaf, const KeyTotals& change, int64_t main)
 void KeyIndex::Put(std::string_view key, Item* item, const Version& version) {
   const Item before = *item;
   item->Put(version.revision, version.lease, version.record_bytes);
+  if (version.create_revision != 0) {
+    KW_CHECK(!before.is_live());
+    item->create_revision_ = version.create_revision;
+    item->version_ = version.version;
+  }
   item->cache_slot_ = version.cache_slot;
   Store(key, before, item);
 }

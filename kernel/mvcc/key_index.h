@@ -99,6 +99,7 @@ class KeyIndex final : public AttachedKeys {
     int64_t lease = 0;
     uint32_t record_bytes = 0;
     uint32_t cache_slot = 0;
+    int64_t create_revision = 0, version = 0;  // Only a key that is not live may get other numbers than the next ones.
   };
   void Put(std::string_view key, Item* item, const Version& version);
   // The newest version must be live.

@@ -173,7 +173,17 @@ void Mvcc::FillPrev(const Item& item, Change* change) const {
   if (cached != nullptr) change->prev = *cached;
 }
 
-void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
+// Index checkpoints store a key's numbers only where a generation begins, so a live key is deleted first.
+void Mvcc::ReplaceKeys(std::span<const RecordFields> keys) {
+  BeginWrite();
+  for (const RecordFields& fields : keys) {
+    if (std::optional<Item> item = index_.Find(fields.key); item.has_value() && item->is_live()) Delete(fields.key, &*item);
+    if (fields.create_revision != 0) Put(fields.key, fields.value, fields.lease, fields.create_revision, fields.version);
+  }
+  Commit();
+}
+
+void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease, int64_t create_revision, int64_t version) {
   Change change;
   change.revision = NextRevision();
   Item item = index_.FindOrNew(key);
@@ -183,9 +193,9 @@ void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
   change.record = EncodeSealed({
       .key = key,
       .value = value,
-      .create_revision = existed ? item.create_revision() : change.revision.main,
+      .create_revision = existed ? item.create_revision() : (create_revision != 0 ? create_revision : change.revision.main),
       .mod_revision = change.revision.main,
-      .version = existed ? item.version() + 1 : 1,
+      .version = existed ? item.version() + 1 : std::max<int64_t>(version, 1),
       .lease = lease,
   });
   change.revision.crc32c = SealedChecksum(change.record);
@@ -193,7 +203,8 @@ void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
   FillPrev(item, &change);
   if (existed) obsolete_.Add(FindRemoval(item.revision(), change.revision), item.record_bytes());
   const uint32_t cache_slot = cache_.InsertWritten(item, change.revision, change.record, needs_previous_);
-  index_.Put(key, &item, {change.revision, lease, static_cast<uint32_t>(change.record.size()), cache_slot});
+  index_.Put(key, &item, {change.revision, lease, static_cast<uint32_t>(change.record.size()), cache_slot,
+                          create_revision, version});
   AddWritten(change.revision, change.record.size(), &pending_written_);
   ++puts_.count;
   puts_.bytes += change.record.size();

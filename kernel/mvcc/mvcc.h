@@ -133,6 +133,11 @@ class Mvcc {
   // Whether the key is there, and its record is larger or not in memory.
   bool MayBeLarger(std::string_view key, size_t bytes) const;
 
+  // ---- an online restore ----
+  // Replaces keys in one revision. Each keeps the create_revision and the version that it brings, and is only deleted if
+  // its create_revision is 0. Their leases must exist, and no other write may be under way.
+  void ReplaceKeys(std::span<const RecordFields> keys);
+
   // ---- compaction ----
   // Schedules one. Errors: COMPACTED, FUTURE_REVISION.
   Outcome ApplyCompact(int64_t revision);
@@ -214,7 +219,8 @@ class Mvcc {
   // ---- changes: BeginWrite(), any number of them, Commit() ----
   // Until Commit() they are above revision(): what reads there sees none of them.
   void BeginWrite();
-  void Put(std::string_view key, std::string_view value, int64_t lease);
+  // For the last two, see KeyIndex::Version.
+  void Put(std::string_view key, std::string_view value, int64_t lease, int64_t create_revision = 0, int64_t version = 0);
   void Delete(std::string_view key, Item* item);
   void Commit();
   Revision NextRevision() const { return {revision_ + 1, pending_count_}; }

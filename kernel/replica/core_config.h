@@ -62,6 +62,8 @@ struct StartPolicy {
   bool misses_store = false;         // The member has had data, so with an empty store it only joins.
   bool adopts_etcd_data = false;     // --adopt-etcd-data: the cluster has existed, so the node only joins.
   std::vector<std::string> standby_peer_urls;  // Where the members that are not initial ones may run.
+  bool has_backup_witness = false;  // The backup plugin reports whether its destination has earlier data.
+  bool has_witnesses = false;       // It has that or standbys, so a new cluster waits. See kernel/state/closure.h.
   // For the process that restores that backup: Discovery::incarnations() of the node that runs it.
   std::map<std::string, uint64_t> restore_incarnations;
   // With [cluster] initial_auth: the sealed password of the root user, or an empty string for no password.

@@ -6,7 +6,7 @@ add_library(keyway_service STATIC
   write/applier.cc write/apply_read_ahead.cc write/forwarded.cc write/own_proposals.cc write/proposals.cc
   read/read_queue.cc read/reads.cc read/watches.cc
   cluster/cluster_upgrade.cc cluster/join_requests.cc cluster/member_changes.cc
-  cluster/leader_priority.cc cluster/failover_requests.cc cluster/rule_changes.cc cluster/rule_verbs.cc
+  cluster/leader_priority.cc cluster/failover_requests.cc cluster/restore_verbs.cc cluster/rule_changes.cc cluster/rule_verbs.cc
   maintenance/alarms.cc maintenance/etcd_hash.cc maintenance/hashes.cc
   maintenance/maintenance.cc maintenance/snapshot_chunk.cc maintenance/snapshots.cc
   users/initial_auth.cc users/user_requests.cc

@@ -83,6 +83,10 @@ constexpr CommandRow kRows[] = {
      .touches = Needs<Right::kRoot>,
      .check = &Forwarded::TakeAll,
      .apply = &Applier::ApplyRuleChange},
+    {.kind = ProposalKind::kRestore,
+     .touches = Needs<Right::kRoot>,
+     .check = &Forwarded::CheckRestore,
+     .apply = &Applier::ApplyRestore},
 };
 
 constexpr size_t kKindsEnd = static_cast<size_t>(ProposalKind::kEnd);

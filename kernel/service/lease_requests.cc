@@ -53,6 +53,7 @@ std::optional<int64_t> LeaseRequests::TtlOf(int64_t lease, bool is_renewal) {
   // The lease has a copy in the prefix's new cluster. If its owner kept it here, two clients could hold one lock. An error would
   // end the stream that also renews the owner's other leases, so the lease is reported as expired.
   if (!parts_.state->closed_prefixes.FindEnclosingLease(leases.attached_keys(), lease).empty()) return 0;
+  if (leases.IsEnded(lease)) return 0;
   const int64_t ttl_s = leases.Renew(lease, now_ms);
   if (ttl_s == 0 && leases.Exists(lease)) return std::nullopt;  // Until its keys are gone, too.
   if (ttl_s != 0) Add(parts_.self->metrics.leases_renewed, 1);

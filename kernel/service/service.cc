@@ -7,6 +7,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/base/request_weight.h"
 #include "kernel/service/admission/touches.h"
+#include "kernel/service/cluster/restore_verbs.h"
 #include "kernel/service/users/initial_auth.h"
 
 namespace keyway::core {
@@ -185,6 +186,9 @@ void Service::Admit(const Verb& verb, Answer&& answer, bool has_room) {
 bool Service::IsAskedFirst(const Verb& verb, const kw_request& request) const {
   const auth::Users& users = parts_.state->users;
   if (verb.is_linearizable && (request.flags & KW_REQ_SERIALIZABLE) == 0) return true;
+  // The cluster may have opened already.
+  if (IsRefusedByClosure(*parts_.state, request) && (Writes(verb, request) || (request.flags & KW_REQ_SERIALIZABLE) == 0))
+    return true;
   if (request.caller.shown_at > users.revision()) return true;  // Of a user that is not known here yet.
   if (parts_.self->awaits_data && !Writes(verb, request) && !IsProbe(request)) return true;
   if (verb.begin != nullptr && !Writes(verb, request)) return false;
@@ -279,6 +283,7 @@ void Service::Begin(Answer answer) {
   }
   const Outcome permission = Permission(*parts_.state, answer.request());
   if (!permission.ok()) return answer.Fail(permission);
+  if (IsRefusedByClosure(*parts_.state, answer.request())) return answer.Fail(kClusterClosed, parts_.state->closure.Explain());
   if (verb.way == Way::kRenewLease || verb.way == Way::kAskLease) return leases.Run(std::move(answer));
   const bool writes = Writes(verb, answer.request());
   // Limits that tell of keys were not asked while it might not.

@@ -7,6 +7,7 @@
 
 #include "kernel/member/membership.h"
 #include "kernel/service/admission/intake.h"
+#include "kernel/service/cluster/restore_verbs.h"
 #include "kernel/service/cluster/rule_verbs.h"
 #include "kernel/state/key_prefix.h"
 #include "kernel/service/cluster/failover_requests.h"
@@ -525,6 +526,17 @@ constexpr Verb kVerbs[] = {
      .touches = Needs<Right::kRoot>,
      .leaderless = KW_DETAIL_NO_LEADER,
      .run = RunInHost},
+    {.kind = KW_REQ_RESTORE,
+     .way = Way::kPropose,
+     .is_for_learners = true,
+     .ignores_size_limit = true,
+     .touches = Needs<Right::kRoot>,
+     .about = DescribeRestore,
+     .check = CheckRestore,
+     .only_reads = IsRestoreQuery,
+     .begin = BeginInHost,
+     .choose = ChooseRestore,
+     .encode = EncodeRestore},
 };
 
 // Each kind is in its place, with what its way needs.

@@ -96,10 +96,13 @@ void ApplyFailoverTo(State* state, Fork failover, uint64_t previous_epoch) {
   state->users.SkipRevisions(static_cast<uint64_t>(jump));
   state->SaveUsers();
   for (const int64_t lease : state->leases->ListCheckpointed()) state->ApplyLeaseCheckpoint(lease, 0);
+  if (state->members.IsActive(kFeatureOnlineRecovery)) state->EndSessions(/*delays_locks=*/true);
   // The promotions come first, because the last voter cannot be demoted. A change fails if it is not needed.
   const auto members = state->members.members();
   for (const ChangeKind kind : {ChangeKind::kPromote, ChangeKind::kDemote}) {
     for (const auto& [id, member] : members) {
+      // A recovery has no sites that could make a learner a standby.
+      if (kind == ChangeKind::kDemote && failover.site.empty() && member.is_learner) continue;
       if (std::ranges::binary_search(failover.voters, id) == (kind == ChangeKind::kPromote)) {
         (void)state->ApplyMemberChange({.kind = kind, .member = member});
       }

@@ -30,7 +30,7 @@ int64_t ChooseStartRevision(ForkKind kind, const Membership& members, const Memb
 HistoryRecord ReadHistory(const State& state, uint64_t epoch);
 kw_rule MakeHistoryRule(std::string_view record);
 
-// Skips revisions of keys and users, compacts, resets the leases, and makes the site's members the only voters.
+// Skips revisions of keys and users, compacts, ends the sessions, and makes the fork's voters the only ones.
 void ApplyFailoverTo(State* state, Fork failover, uint64_t previous_epoch);
 
 // Returns the failovers that led to the history's epoch.

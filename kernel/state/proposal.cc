@@ -236,6 +236,10 @@ bool DecodeBody(Reader* reader, Arena* arena, bool is_format1, Proposal* proposa
       proposal->removes_rule = reader->Byte() != 0;
       proposal->rule = {.kind = reader->Fixed32(), .name = SliceOf(reader), .value = SliceOf(reader)};
       return IsValidRule(proposal->rule);
+    case ProposalKind::kRestore:
+      proposal->action = reader->Varint();
+      proposal->restore_body = reader->Bytes();
+      return true;
     case ProposalKind::kEnd:
       break;
   }
@@ -325,6 +329,13 @@ void EncodeRuleProposal(const ProposalSource& source, const kw_rule& rule, bool 
   const size_t start = BeginProposal(source, ProposalKind::kRuleChange, out);
   out->push_back(removes ? 1 : 0);
   out->append(EncodeRule(rule));
+  EndProposal(start, out);
+}
+
+void EncodeRestoreProposal(const ProposalSource& source, uint64_t action, std::string_view body, std::string* out) {
+  const size_t start = BeginProposal(source, ProposalKind::kRestore, out);
+  PutVarint(out, action);
+  PutBytes(out, body);
   EndProposal(start, out);
 }
 

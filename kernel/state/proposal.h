@@ -37,6 +37,7 @@ enum class ProposalKind : uint8_t {
   kClusterVersion = 23,   // By the leader: raises the cluster version. It is of command version 3.
   kRuleChange = 24,       // Sets or removes a rule. It needs cluster version 4.
   kFailover = 25,         // First entry of an epoch. Body: EncodeFailovers of one. It needs cluster version 5.
+  kRestore = 26,          // One step of an online restore. It needs cluster version 9.
   kEnd
 };
 
@@ -62,7 +63,8 @@ struct Proposal {
   uint64_t term = 0;               // kLeaseExpire
   std::string_view member_change;  // kMemberChange, kBootstrap, kFailover
   DigestVerdict verdict;           // kDigestVerdict
-  uint64_t action = 0;             // kAlarm: KW_ALARM_GET ...; kDowngrade: KW_DOWNGRADE_VALIDATE ...
+  uint64_t action = 0;             // kAlarm: KW_ALARM_GET ...; kDowngrade: KW_DOWNGRADE_VALIDATE ...; kRestore
+  std::string_view restore_body;   // kRestore
   kw_alarm alarm{};                // kAlarm
   std::string_view version;        // kDowngrade
   std::string_view auth_change;    // kAuthChange
@@ -89,6 +91,7 @@ void EncodeMemberProposal(const ProposalSource& source, ProposalKind kind, std::
 void EncodeAuthProposal(const ProposalSource& source, std::string_view change, std::string* out);
 void EncodeClusterVersionProposal(uint32_t cluster_version, std::string* out);
 void EncodeRuleProposal(const ProposalSource& source, const kw_rule& rule, bool removes, std::string* out);
+void EncodeRestoreProposal(const ProposalSource& source, uint64_t action, std::string_view body, std::string* out);
 
 // Reads the proposals of one entry in turn.
 class ProposalReader {

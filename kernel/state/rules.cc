@@ -9,6 +9,9 @@
 namespace keyway::core {
 namespace {
 
+// The kernel must always be able to write its own rules, so they take nothing from the operator's limits.
+bool IsCounted(const kw_rule& rule) { return rule.kind != KW_RULE_HISTORY && rule.kind != KW_RULE_RESTORE; }
+
 size_t CountRuleBytes(const kw_rule& rule) { return rule.name.len + rule.value.len; }
 
 std::string EncodeKindAndName(const kw_rule& rule) {
@@ -56,8 +59,7 @@ std::optional<kw_rule> Rules::Find(const kw_rule& rule) const {
 }
 
 Outcome Rules::Set(const kw_rule& rule) {
-  if (rule.kind ==
-      KW_RULE_HISTORY) {  // Every cluster has it, so it takes nothing from the operator's limits.
+  if (!IsCounted(rule)) {
     by_kind_[rule.kind][std::string(ToView(rule.name))] = ToView(rule.value);
     return {};
   }
@@ -75,8 +77,10 @@ Outcome Rules::Set(const kw_rule& rule) {
 void Rules::Remove(const kw_rule& rule) {
   const std::optional<kw_rule> old = Find(rule);
   if (!old.has_value()) return;
-  --count_;
-  bytes_ -= CountRuleBytes(*old);
+  if (IsCounted(rule)) {
+    --count_;
+    bytes_ -= CountRuleBytes(*old);
+  }
   by_kind_[rule.kind].erase(std::string(ToView(rule.name)));
 }
 

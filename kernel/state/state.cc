@@ -6,6 +6,7 @@
 
 #include "kernel/base/coding.h"
 #include "kernel/state/tables.h"
+#include "keyway/migration.h"
 
 namespace keyway::core {
 
@@ -89,6 +90,22 @@ void State::ApplyLeaseCheckpoint(int64_t lease, int64_t remaining_s) {
   SaveLease(lease, LeaseValue(lease), true);
 }
 
+void State::EndLease(int64_t lease) {
+  SaveLease(lease, LeaseValue(lease), false);
+  leases->SetCheckpoint(lease, 0);
+  leases->End(lease);
+  SaveLease(lease, LeaseValue(lease), true);
+}
+
+void State::EndSessions(bool delays_locks) {
+  for (const int64_t lease : leases->Ids()) {
+    if (!migration::IsOwnLease(lease)) EndLease(lease);
+  }
+  if (!delays_locks) return;
+  const std::string revision = std::to_string(mvcc->revision());
+  (void)SetRule(MakeRestoreRule(restore::kLockDelayRule, revision));  // No limit applies to this kind.
+}
+
 Outcome State::ApplyMemberChange(const MemberChange& change) {
   const Outcome outcome = members.Apply(change);
   if (!outcome.ok()) return outcome;
@@ -158,6 +175,7 @@ Outcome State::SetRule(const kw_rule& rule) {
   SaveItem(kTableRules, key, EncodeRule(rule), true);
   quotas.Set(rule);
   closed_prefixes.Set(rule);
+  if (rule.kind == KW_RULE_RESTORE) closure.Update(rules);
   return {};
 }
 
@@ -168,6 +186,7 @@ void State::RemoveRule(const kw_rule& rule) {
   quotas.Remove(rule);
   closed_prefixes.Remove(rule);
   rules.Remove(rule);
+  if (rule.kind == KW_RULE_RESTORE) closure.Update(rules);
 }
 
 Outcome State::ApplyAuthChange(const auth::Change& change) {
@@ -209,13 +228,17 @@ bool State::ApplyBootstrap(std::string_view bytes) {
   return true;
 }
 
-std::string State::LeaseValue(int64_t id) const {
+std::string EncodeLease(uint64_t ttl_s, uint64_t checkpoint_s, bool is_ended) {
   std::string value;
-  PutVarint(&value, static_cast<uint64_t>(leases->GrantedTtl(id)));
-  if (const int64_t checkpoint_s = leases->Checkpoint(id); checkpoint_s != 0) {
-    PutVarint(&value, static_cast<uint64_t>(checkpoint_s));
-  }
+  PutVarint(&value, ttl_s);
+  if (checkpoint_s != 0 || is_ended) PutVarint(&value, checkpoint_s);
+  if (is_ended) PutVarint(&value, 1);
   return value;
+}
+
+std::string State::LeaseValue(int64_t id) const {
+  return EncodeLease(static_cast<uint64_t>(leases->GrantedTtl(id)), static_cast<uint64_t>(leases->Checkpoint(id)),
+                     leases->IsEnded(id));
 }
 
 void State::SaveLease(int64_t id, std::string_view value, bool exists) {

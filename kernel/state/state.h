@@ -16,6 +16,7 @@
 #include "kernel/member/membership.h"
 #include "kernel/mvcc/mvcc.h"
 #include "kernel/state/closed_prefixes.h"
+#include "kernel/state/closure.h"
 #include "kernel/state/quotas.h"
 #include "kernel/state/rules.h"
 #include "kernel/state/state_digest.h"
@@ -27,6 +28,8 @@ namespace keyway::core {
 // A whole membership as bytes: the body of the first entry of a cluster.
 std::string EncodeMembers(const Membership& membership);
 bool RestoreMembers(std::string_view bytes, Membership* membership);
+// The value of a lease's item. store_format.h has the layout.
+std::string EncodeLease(uint64_t ttl_s, uint64_t checkpoint_s, bool is_ended);
 
 class State {
  public:
@@ -43,6 +46,7 @@ class State {
   Rules rules;
   Quotas quotas;                   // Derived from `rules`.
   ClosedPrefixes closed_prefixes;  // Derived from `rules`.
+  Closure closure;                 // Derived from `rules`.
   StateDigest keys_digest;         // Of what the engine has of all but the members once `changes` are written.
   StoreBatch changes;              // Not given to the engine yet.
 
@@ -82,6 +86,12 @@ class State {
   // ---- commands; those that change keys: keys_run.h ----
   Outcome ApplyGrant(int64_t lease, int64_t ttl_s, uint64_t now_ms);
   void ApplyLeaseCheckpoint(int64_t lease, int64_t remaining_s);
+  // See LeaseTable::End(). The lease must exist. It gets its full TTL, in which its owner notices the end.
+  void EndLease(int64_t lease);
+  // Ends all clients' leases after writes were lost or undone, because a lock may have returned whose owner has released it.
+  // If a lock may have vanished instead, `delays_locks` makes new claims wait until its owner has noticed.
+  // It needs the feature "online-recovery".
+  void EndSessions(bool delays_locks);
   Outcome ApplyMemberChange(const MemberChange& change);
   // What was asked for, and whether something has changed. Source: etcd, server/etcdserver/api/v3alarm.
   // `is_automatic` means that a member decided it by itself. Such a command never ends an alarm that a client has raised.

@@ -23,7 +23,7 @@
 //                      "gone/" id u64 BE -> member::Membership's bytes: removed, and still to be told
 //   table 1 revisions  main u64 BE, sub u32 BE -> record with its seal (mvcc/record.h). Those above Applied::revision
 //                      are of a batch whose end is yet to come, and count as absent.
-//   table 2 leases     id u64 BE -> varint granted ttl in seconds, varint checkpoint if it has one
+//   table 2 leases     id u64 BE -> varint granted ttl in seconds, varint checkpoint or 0, varint 1 if it has ended; final zeros are left out
 //   table 3 members    id u64 BE -> member::Membership's bytes; id 0: the removed ids
 //   table 4 users      id u64 BE -> a user or a role; id 0: what holds for all (auth/coding.h)
 //   table 5 upkeep     'a' kind u32 BE, member u64 BE -> nothing: an alarm that is on

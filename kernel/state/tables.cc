@@ -46,9 +46,11 @@ bool RestoreLease(State* state, std::string_view key, std::string_view value, Me
   Reader reader(value);
   const uint64_t ttl_s = reader.Varint();
   const uint64_t checkpoint_s = reader.empty() ? 0 : reader.Varint();
+  const bool is_ended = !reader.empty() && reader.Varint() != 0;
   if (key.size() != 8 || !reader.ok()) return false;
-  state->leases->Restore(static_cast<int64_t>(ReadBigEndian64(key.data())), static_cast<int64_t>(ttl_s),
-                         static_cast<int64_t>(checkpoint_s));
+  const auto id = static_cast<int64_t>(ReadBigEndian64(key.data()));
+  state->leases->Restore(id, static_cast<int64_t>(ttl_s), static_cast<int64_t>(checkpoint_s));
+  if (is_ended) state->leases->End(id);
   return true;
 }
 void SaveLeases(State* state) {
@@ -154,6 +156,7 @@ bool RestoreRule(State* state, std::string_view key, std::string_view value, Mem
   if (!rule.has_value() || !state->rules.Set(*rule).ok()) return false;
   state->quotas.Set(*rule);
   state->closed_prefixes.Set(*rule);
+  if (rule->kind == KW_RULE_RESTORE) state->closure.Update(state->rules);
   return true;
 }
 void SaveRules(State* state) {
@@ -168,6 +171,7 @@ void ClearRules(State* state) {
   state->rules = {};
   state->quotas = {};
   state->closed_prefixes = {};
+  state->closure.Update(state->rules);
 }
 bool BackUpRule(std::string_view key, std::string_view value, BackupPart* part) {
   const std::optional<kw_rule> rule = DecodeRule(key, value);

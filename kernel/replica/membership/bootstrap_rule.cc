@@ -86,7 +86,7 @@ BootstrapDecision DecideBootstrap(const CoreConfig& config, const PeerEvidence& 
         "these empty nodes have a different [cluster.members], restore_from or release, or may only join: " +
         peers.different + ". All initial members need the same settings and release");
   }
-  // A silent standby is no objection, because it may not be installed yet.
+  // A silent standby may not be installed yet. The new cluster serves no data until it has joined.
   if (!peers.has_listened) return WaitBecause("this node is listening for an existing cluster");
   return {BootstrapVerdict::kBootstrap, kBootstrapInProgress};
 }

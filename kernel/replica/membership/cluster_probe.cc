@@ -63,6 +63,11 @@ void ClusterProbe::Tick() {
         "directory",
         FailureReason::kClusterLost);
   }
+  if (HasStandbyOfOtherCluster()) {
+    return self.Suspend(
+        "this new cluster has never served clients, and a standby has the data of the earlier one",
+        FailureReason::kClusterLost);
+  }
   const auto is_in_contact = [this](uint64_t id) { return parts_.peers->IsInContact(id); };
   if (has_rival_ && has_leader && self.conflict.empty() &&
       std::ranges::all_of(parts_.roster->PeerIds(), is_in_contact) &&
@@ -94,6 +99,10 @@ std::set<ClusterProbe::Urls> ClusterProbe::ListUrlsToProbe() {
     const bool is_urgent = self.ticks <= silence_ticks && member != nullptr && member->is_standby &&
                            parts_.raft->IsVoter() && !parts_.peers->IsInContact(id);
     if (probes_all || is_urgent || self.ticks > heard_tick + silence_ticks) wanted.insert(urls);
+  }
+  for (const std::string& url : start.standby_peer_urls) {
+    Urls urls = {url};
+    if (IsUnusedCluster() && NormalizeUrls(&urls).ok()) wanted.insert(std::move(urls));
   }
   // A listed node that is no member may have been removed, lost its disk, and bootstrapped by itself.
   // After force_new_cluster, it may have been forced too.
@@ -302,6 +311,24 @@ bool ClusterProbe::IsClusterLost() const {
     return reply->state == DiscoveryReply::State::kEmpty || item.second.foreign_tick != 0 ||
            (reply->responder.has_value() && reply->responder->has_no_data);
   });
+}
+
+// An entry that is not applied yet may have opened the cluster.
+bool ClusterProbe::IsUnusedCluster() const {
+  const Closure& closure = parts_.state->closure;
+  return parts_.self->config.policy.start.is_auto && closure.is_waiting() &&
+         !closure.progress().has_value() && parts_.raft->applied_index() == parts_.raft->last_index();
+}
+
+// Had that standby answered in time, there would have been no bootstrap. As an empty node, this one can join its cluster.
+bool ClusterProbe::HasStandbyOfOtherCluster() const {
+  if (!IsUnusedCluster()) return false;
+  return std::ranges::any_of(
+      parts_.self->config.policy.start.standby_peer_urls, [this](const std::string& url) {
+        Urls urls = {url};
+        const auto target = NormalizeUrls(&urls).ok() ? targets_.find(urls) : targets_.end();
+        return target != targets_.end() && target->second.foreign_tick != 0;
+      });
 }
 
 // ---- the alarm -------------------------------------------------------------------------------------------

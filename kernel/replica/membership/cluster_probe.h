@@ -81,6 +81,9 @@ class ClusterProbe {
   bool IsQuorumPresent() const;
   void SetRival(bool has_rival);
   bool IsClusterLost() const;
+  // Returns whether the cluster still waits for its witnesses, so that it has nothing that could be lost.
+  bool IsUnusedCluster() const;
+  bool HasStandbyOfOtherCluster() const;
   void ExpireAlarm();
 
   const Parts parts_;

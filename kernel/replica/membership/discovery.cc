@@ -258,31 +258,16 @@ bool Discovery::HaveAllAgreed() const {
 void Discovery::MaybeBootstrap() {
   Self& self = *parts_.self;
   if (decision_.verdict != BootstrapVerdict::kBootstrap || !HaveAllAgreed()) return;
-  if (!self.config.policy.start.restores_backup) {
-    WarnOfSilentStandbys();
+  if (!self.config.policy.start.restores_backup)
     return Bootstrap(PlanMembership(self.config, incarnations_).value_or(Membership()));
-  }
   // One member restores, so the members cannot end up with different backups. The others receive a snapshot.
   const auto is_new = [](const Target& target) {
     return !target.reply.has_value() || target.reply->state == ReplyState::kEmpty;
   };
   if (incarnations_.begin()->first != self.config.name || !std::ranges::all_of(targets_, is_new)) return;
-  WarnOfSilentStandbys();
   is_bootstrapping_ = true;
   self.Suspend("all initial members are empty, so this node restores the backup",
                FailureReason::kRestoreNeeded);
-}
-
-void Discovery::WarnOfSilentStandbys() const {
-  std::string silent;
-  for (const Target& target : targets_) {
-    if (target.is_standby && !target.reply.has_value()) AppendName(Joined(target.urls), &silent);
-  }
-  if (silent.empty()) return;
-  Log(parts_.self->logger, KW_LOG_WARN, "bootstrap_without_standbys",
-      {{"peer_urls", silent},
-       {"hint",
-        "this is normal if these members are not installed yet. If they hold data, stop this new cluster"}});
 }
 
 // The identity is written last. A crash before that leaves an unnamed node, whose log is emptied at the next start.

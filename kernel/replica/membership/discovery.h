@@ -112,7 +112,6 @@ class Discovery {
   bool IsOfferUnused(const FrameHeader& header) const;
   void MaybeBootstrap();
   void Bootstrap(const Membership& members);
-  void WarnOfSilentStandbys() const;
 
   const Parts parts_;
   const OnBootstrapped on_bootstrapped_;

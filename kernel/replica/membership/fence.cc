@@ -171,12 +171,15 @@ void Fence::Close(const Notice& notice) {
   fencing_notice_ = Encode(notice);
   fencing_epoch_ = notice.epoch;
   parts_.raft->Retire();
+  const bool is_recovery = !notice.failovers.empty() && notice.failovers.back().site.empty();
   const std::string site =
       notice.failovers.empty() ? "" : " to site \"" + notice.failovers.back().site + "\"";
   self.fence =
-      "alarm: fenced. The cluster has failed over" + site +
+      "alarm: fenced. The cluster " +
+      (is_recovery ? "was recovered without this member" : "has failed over" + site) +
       ", so this member serves no clients. It keeps its data. Run `keywayctl site rejoin` to save its "
-      "unreplicated writes and make it a standby";
+      "unreplicated writes and " +
+      (is_recovery ? "bring it back" : "make it a standby");
   self.rare_metrics.SetFenced(true);
   Log(self.logger, KW_LOG_ERROR, "site_fenced", {{"fork_revision", fork_revision_}, {"reason", self.fence}});
 }

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <cstddef>
+#include <functional>
 #include <optional>
 #include <span>
 
@@ -24,6 +25,12 @@ std::optional<Branches> FindBranches(std::span<const Fork> own, std::span<const 
     }
   }
   return std::nullopt;
+}
+
+// An online restore is a series of ordinary entries, so it says nothing about which member may follow which.
+HistoryRecord ListLogForks(HistoryRecord history) {
+  std::erase_if(history, std::mem_fn(&Fork::continues_log));
+  return history;
 }
 
 bool IsFailover(const Fork& fork) { return fork.kind == ForkKind::kFailover; }
@@ -61,7 +68,9 @@ Verdict CompareHistories(const OwnStanding& own, const PeerStanding& peer) {
     if (peer.has_removed_us && own.may_leave) return Verdict::kJoin;
     if (JudgeDescendant(own, peer, {}) == Verdict::kFollow) return Verdict::kFollow;
   }
-  const std::optional<Branches> branches = FindBranches(own.history, peer.history);
+  const HistoryRecord own_forks = ListLogForks(own.history);
+  const HistoryRecord peer_forks = ListLogForks(peer.history);
+  const std::optional<Branches> branches = FindBranches(own_forks, peer_forks);
   if (!branches.has_value()) {
     if (!peer.knows_incarnation) return Verdict::kAlarm;
     return own.committed.index == 0 ? Verdict::kFollow

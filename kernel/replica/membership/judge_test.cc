@@ -95,6 +95,21 @@ TEST(Judge, DecidesEveryPairOfKindsInARow) {
   }
 }
 
+TEST(Judge, SkipsOnlineRestoresOnBothSides) {
+  const auto restore = [](HistoryRecord history, size_t count) {
+    for (; count != 0; --count) history = ForkHistory(std::move(history), ForkKind::kOnlineRestore, 1);
+    return history;
+  };
+  for (const size_t count : {size_t{1}, 2 * kForksKept}) {
+    const HistoryRecord restored = restore(MakeRootHistory(), count);
+    EXPECT_EQ(JudgeContact(MakeStrandedVoter(MakeRootHistory()), {.history = restored}), Verdict::kFollow);
+    EXPECT_EQ(JudgeContact(MakeStrandedVoter(restored), {.history = MakeRootHistory()}), Verdict::kFollow);
+    EXPECT_EQ(
+        JudgeContact(MakeStrandedVoter(restored), MakeForkedPeer(MakeRootHistory(), ForkKind::kFailover)),
+        Verdict::kFence);
+  }
+}
+
 TEST(Judge, FencesAnOldVoterWhateverTheMemberListsSay) {
   using enum Verdict;
   PeerStanding peer = MakeForkedPeer(MakeRootHistory(), ForkKind::kFailover);

@@ -60,7 +60,9 @@ bool Checkpointer::StepCompaction(bool is_overdue) {
 }
 
 void Checkpointer::BeginCompaction() {
-  compacting_since_ns_ = parts_.self->now_ns;
+  if (compacting_since_ns_ == 0) compacting_since_ns_ = parts_.self->now_ns;
+  begun_compaction_ = parts_.state->mvcc->compact_revision();
+  if (space_recovery_.is_compacting()) return;
   const uint64_t quota = parts_.self->config.quota_bytes;
   // The alarm may be that of another member, whose store is a little larger.
   const uint64_t full_bytes = parts_.state->upkeep.HasAlarm(KW_ALARM_NO_SPACE) ? quota / 4 * 3 : quota;
@@ -77,7 +79,9 @@ SpaceRecovery::Sizes Checkpointer::MeasureSizes() const {
 
 // One batch at a time: the next forms meanwhile.
 void Checkpointer::MaybeWrite(bool is_wanted) {
-  if (compacting_since_ns_ == 0 && !IsCompactionStored()) BeginCompaction();
+  // The store may have become full since the start of a compaction that is still running.
+  const bool is_new = compacting_since_ns_ == 0 || begun_compaction_ != parts_.state->mvcc->compact_revision();
+  if (is_new && !IsCompactionStored()) BeginCompaction();
   parts_.self->background->SetCompacting(compacting_since_ns_ != 0);
   hold_.Update();
   if (is_writing_ || parts_.self->failed()) return;

@@ -135,6 +135,7 @@ class Checkpointer {
   size_t writing_bytes_ = 0;  // Of the batch that is sealed or being written.
   uint64_t unwritten_since_ms_ = 0;
   uint64_t compacting_since_ns_ = 0;
+  int64_t begun_compaction_ = 0;  // The revision of the last BeginCompaction().
   uint64_t live_bytes_ = 0;  // Of the engine, as it said last.
 };
 

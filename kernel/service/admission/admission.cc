@@ -8,6 +8,7 @@
 #include "kernel/mvcc/txn_run.h"
 #include "kernel/mvcc/txn_visits.h"
 #include "kernel/service/admission/touches.h"
+#include "kernel/state/history.h"
 
 namespace keyway::core {
 
@@ -29,6 +30,12 @@ Outcome Admission::CheckSize(size_t bytes) const {
     return Failure(KW_DETAIL_REQUEST_TOO_LARGE);
   }
   return {};
+}
+
+Outcome Admission::CheckRestoreSize(uint64_t action, size_t body_bytes) const {
+  const bool has_data = action == KW_RESTORE_PREVIEW || action == KW_RESTORE_WRITE || action == KW_RESTORE_FINISH;
+  const size_t free_bytes = has_data ? restore::kRequestSlackBytes : size_t{KW_RULE_VALUE_BYTES_MAX};
+  return CheckSize(body_bytes - std::min(body_bytes, free_bytes));
 }
 
 Outcome Admission::CheckTxn(const kw_txn& txn) const {
@@ -94,7 +101,16 @@ bool Admission::IsOverQuota() const {
   const uint64_t quota_bytes = parts_.self->config.quota_bytes;
   const Checkpointer& checkpointer = *parts_.checkpointer;
   const uint64_t full_bytes = checkpointer.space_recovery().GetFullBytes(quota_bytes);
-  return quota_bytes != 0 && checkpointer.live_bytes() + checkpointer.unstored_bytes() >= full_bytes;
+  return quota_bytes != 0 && checkpointer.live_bytes() + checkpointer.unstored_bytes() >= full_bytes && !HoldsReplacedKeys();
+}
+
+// The command has checked that the result fits. Until its compaction ends, the store also has the keys from before.
+bool Admission::HoldsReplacedKeys() const {
+  if (parts_.state->closure.progress().has_value()) return true;
+  if (parts_.raft == nullptr || parts_.checkpointer->IsCompactionStored()) return false;
+  const HistoryRecord history = ReadHistory(*parts_.state, parts_.raft->applied_epoch());
+  return !history.empty() && history.back().continues_log() &&
+         history.back().start_revision == parts_.state->mvcc->compact_revision();
 }
 
 bool Admission::IsLagging() const {

@@ -33,6 +33,8 @@ class Admission {
 
   // Checks an encoded command against limits.request_bytes_max, the cluster version and the plugins of all members.
   Outcome CheckSize(size_t bytes) const;
+  // The same for the body of a KW_REQ_RESTORE. The small steps always pass, so that no limit keeps a cluster closed.
+  Outcome CheckRestoreSize(uint64_t action, size_t body_bytes) const;
   Outcome CheckTxn(const kw_txn& txn) const;
   // One look at all keys is done in slices. Many of them keep later writes waiting, and fill the memory: if this is
   // true, VisitsTask counts first.
@@ -50,6 +52,8 @@ class Admission {
   bool IsLagging() const;
 
  private:
+  bool HoldsReplacedKeys() const;
+
   const Parts parts_;
 };
 

@@ -17,6 +17,9 @@ Outcome TouchesOfAlarmBy(uint64_t action, auth::Ask ask) {
 
 Outcome TouchesOfRange(const kw_request& request, auth::Ask ask) {
   const kw_range& range = AsKind<kw_range_request>(request).range;
+  if ((request.flags & KW_REQ_RESTORING) != 0) {
+    if (const Outcome outcome = ask({.right = auth::Right::kRoot}); !outcome.ok()) return outcome;
+  }
   return ask({.right = auth::Right::kRead, .key = range.key, .end = range.end});
 }
 

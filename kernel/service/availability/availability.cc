@@ -9,6 +9,7 @@
 #include "kernel/base/log.h"
 #include "kernel/raft/quorum.h"
 #include "kernel/service/admission/touches.h"
+#include "kernel/service/cluster/restore_verbs.h"
 #include "kernel/service/verbs.h"
 
 namespace keyway::core {
@@ -106,6 +107,15 @@ Availability::Availability(const Parts& parts)
                      "1 for the reason why this member sends its clients to other members.",
                      reason == published ? 1 : 0, {{"reason", kImpairmentTexts[reason].name}});
         }
+        const bool is_serving =
+            std::atomic_ref(parts_.self->node.serving).load(std::memory_order_relaxed) != 0;
+        const uint64_t closed = std::atomic_ref(parts_.self->node.closed).load(std::memory_order_relaxed);
+        for (const bool is_waiting : {true, false}) {
+          sink.Gauge(
+              "keyway_cluster_closed", "1 for the reason why the whole cluster refuses requests for data.",
+              is_serving && closed != KW_CLOSED_NONE && (closed == KW_CLOSED_WAITING) == is_waiting ? 1 : 0,
+              {{"reason", is_waiting ? "waiting" : "restore"}});
+        }
         sink.Gauge("keyway_log_fsync_age_seconds", "Age of the oldest unfinished fsync of the log, or 0.",
                    static_cast<double>(fsync_age_ms_.load(std::memory_order_relaxed)) / 1000);
       })) {}
@@ -202,7 +212,17 @@ bool Availability::IsCutOff() const {
   return silent >= raft::QuorumSize(raft.configuration().voters.size());
 }
 
+uint64_t Availability::GetWitnessTicks() const {
+  constexpr uint64_t kWitnessWaitMs = 4000;  // It is below the time after which a waiting request fails.
+  return kWitnessWaitMs / parts_.self->config.tick_ms;
+}
+
+bool Availability::NeedsWitnesses(const kw_request& request) {
+  return IsRefusedWhile(KW_CLOSED_WAITING, request);
+}
+
 void Availability::Tick(bool is_applying) {
+  if (parts_.state->closure.is_waiting()) ++waiting_ticks_;
   const raft::Raft& raft = *parts_.raft;
   const bool is_leader = raft.role() == raft::Role::kLeader;
   const bool has_leader = HasLeader();

@@ -90,16 +90,25 @@ class Availability {
   [[nodiscard]] bool MayHaveOldUsers() const { return !is_confirmed_ && NeedsConfirmation(); }
   // Returns whether that is likely to end soon. Logins and diagnosis wait only that long, because an outage needs them.
   [[nodiscard]] bool ExpectsConfirmation() const;
-  // Returns whether the request has to wait for the confirmation, or for the cluster version to reach the floor.
-  [[nodiscard]] bool AwaitsConfirmation(const kw_request& request, const Verb& verb) const {
-    return (!is_confirmed_ && NeedsOwnUsers(request, verb)) || (IsBelowFloor() && NeedsFloor(request, verb));
+  // Returns whether the cluster is new and has witnesses, but its first leader has not made it wait for them yet.
+  [[nodiscard]] bool IsBeforeWitnesses() const {
+    return parts_.self->config.policy.start.has_witnesses && parts_.state->mvcc->revision() == 1 &&
+           !parts_.state->is_partial && parts_.state->rules.OfKind(KW_RULE_HISTORY).empty();
   }
-  // Returns whether any request has to wait for either of these.
+  // Returns whether the request has to wait for the confirmation, for the cluster version to reach the floor, or for the
+  // witnesses of a new cluster.
+  [[nodiscard]] bool AwaitsConfirmation(const kw_request& request, const Verb& verb) const {
+    return (!is_confirmed_ && NeedsOwnUsers(request, verb)) ||
+           (IsBelowFloor() && NeedsFloor(request, verb)) || (ExpectsWitnesses() && NeedsWitnesses(request));
+  }
+  // Returns whether any request has to wait for one of these.
   [[nodiscard]] bool HoldsRequests() const {
-    return MayHaveOldUsers() || (IsBelowFloor() && HasIntactState());
+    return MayHaveOldUsers() || (IsBelowFloor() && HasIntactState()) || ExpectsWitnesses();
   }
   // A leader of the previous release may stay below the floor for long, and the version does not affect a watch.
-  [[nodiscard]] bool HoldsWatches() const { return HoldsRequests() && !IsCurrentFollower(); }
+  [[nodiscard]] bool HoldsWatches() const {
+    return (HoldsRequests() && !IsCurrentFollower()) || ExpectsWitnesses();
+  }
   [[nodiscard]] bool RefusesWatch(bool is_redirectable) const;
   // Returns whether the open watches of this kind must end in this tick.
   [[nodiscard]] bool EndsWatches(bool is_redirectable) const;
@@ -136,6 +145,12 @@ class Availability {
   [[nodiscard]] bool IsCurrentFollower() const {
     return is_confirmed_ && parts_.raft->role() == raft::Role::kFollower;
   }
+  // The witnesses of an ordinary first installation answer within moments, so its first clients are not refused.
+  [[nodiscard]] bool ExpectsWitnesses() const {
+    return IsBeforeWitnesses() || (parts_.state->closure.is_waiting() && waiting_ticks_ < GetWitnessTicks());
+  }
+  [[nodiscard]] uint64_t GetWitnessTicks() const;
+  [[nodiscard]] static bool NeedsWitnesses(const kw_request& request);
   [[nodiscard]] bool NeedsFloor(const kw_request& request, const Verb& verb) const;
   [[nodiscard]] bool NeedsConfirmation() const;
   [[nodiscard]] bool NeedsOwnUsers(const kw_request& request, const Verb& verb) const;
@@ -149,7 +164,7 @@ class Availability {
   bool is_auth_off_at_leader_ = false;
   size_t unstored_bytes_ = 0;  // At the last tick.
   uint64_t slowness_ = 0;
-  uint64_t impaired_ticks_ = 0;
+  uint64_t impaired_ticks_ = 0, waiting_ticks_ = 0;
   uint64_t fsync_since_ms_ = 0;
   std::atomic<uint64_t> fsync_age_ms_ = 0;  // The metrics collector reads it on another thread.
   const uint64_t collector_;

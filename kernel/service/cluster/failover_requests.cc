@@ -20,7 +20,7 @@ constexpr Outcome kFailoverRefused = {KW_FAILED_PRECONDITION, KW_DETAIL_NONE};
 constexpr Outcome kFailoverDelayed = {KW_UNAVAILABLE, KW_DETAIL_NONE};
 constexpr uint64_t kPromotionElections = 5;
 constexpr size_t kUnreplicatedPageBytes = 4 << 20;
-constexpr std::string_view kFailoverActions[] = {"status", "promote", "read", "rejoin", "discard"};
+constexpr std::string_view kFailoverActions[] = {"status", "promote", "read", "rejoin", "discard", "recover"};
 
 }  // namespace
 
@@ -50,7 +50,7 @@ void FailoverRequests::Start(Answer answer) {
   }
   const uint64_t action = answer.As<kw_failover_request>().action;
   if (action == KW_FAILOVER_STATUS) return answer.Ok(MakeReply(answer));
-  if (action == KW_FAILOVER_PROMOTE) return Promote(std::move(answer));
+  if (action == KW_FAILOVER_PROMOTE || action == KW_FAILOVER_RECOVER) return Promote(std::move(answer));
   if (action == KW_FAILOVER_DISCARD) return Discard(std::move(answer));
   if (action >= std::size(kFailoverActions)) {
     return answer.Fail({KW_INVALID_ARGUMENT, KW_DETAIL_NONE}, "unknown failover action");
@@ -91,7 +91,7 @@ ReplyPtr FailoverRequests::MakeReply(const Answer& answer) const {
 
 // ---- the standby site ------------------------------------------------------------------------------------
 
-Fork FailoverRequests::PlanFailover(const Member& own) const {
+Fork FailoverRequests::PlanFailover(const Member& own, std::span<const uint64_t> survivors) const {
   const raft::Raft& raft = *parts_.raft;
   const auto site_hash = static_cast<uint16_t>(kw_crc32c(0, own.site.data(), own.site.size()));
   const Membership& members = parts_.state->members;
@@ -104,7 +104,17 @@ Fork FailoverRequests::PlanFailover(const Member& own) const {
             .committed_revision = revision,
             .site = own.site};
   for (const auto& [id, member] : members.members()) {
-    if (member.site == own.site && member.incarnation != 0) plan.voters.push_back(id);
+    const bool is_voter = survivors.empty() ? member.site == own.site : std::ranges::contains(survivors, id);
+    if (is_voter && member.incarnation != 0) plan.voters.push_back(id);
+  }
+  if (!survivors.empty()) {
+    // Two sets of survivors need not intersect, so each candidate has its own epochs and its own range of revisions.
+    const auto rank =
+        static_cast<uint16_t>(std::distance(members.members().begin(), members.members().find(own.id)));
+    plan.epoch = raft::NextEpoch(std::max(raft.applied_epoch(), raft::EpochOf(raft.term())), rank);
+    plan.start_revision =
+        ChooseStartRevision(ForkKind::kRecovery, members, own, revision, parts_.self->public_random());
+    plan.site.clear();
   }
   for (uint64_t index = raft.commit_index(); index <= raft.last_index(); ++index) {
     const uint64_t term = raft.TermAt(index).value_or(0);
@@ -115,6 +125,22 @@ Fork FailoverRequests::PlanFailover(const Member& own) const {
   return plan;
 }
 
+// Returns why these members must not become the only voters, or an empty text.
+std::string FailoverRequests::CheckSurvivors(std::span<const uint64_t> survivors) const {
+  const Membership& members = parts_.state->members;
+  if (!members.IsActive(kFeatureOnlineRecovery))
+    return "`keywayctl cluster recover` needs cluster version 9. Use `keywayctl member recover`";
+  if (!std::ranges::contains(survivors, parts_.raft->id())) return "the new voters must include this member";
+  for (const uint64_t id : survivors) {
+    if (members.Find(id) == nullptr) return "the cluster has no member " + HexId(id);
+  }
+  for (const uint64_t id : parts_.raft->configuration().voters) {
+    if (!std::ranges::contains(survivors, id) && parts_.peers->IsSound(id))
+      return "the voter " + members.Find(id)->name + " is not lost: it is connected to this member";
+  }
+  return "";
+}
+
 // Returns why this member must not stand for election, or an empty text.
 std::string FailoverRequests::ExplainRefusal(const Fork& plan) const {
   const raft::Raft& raft = *parts_.raft;
@@ -123,11 +149,14 @@ std::string FailoverRequests::ExplainRefusal(const Fork& plan) const {
     return static_cast<size_t>(std::ranges::count_if(voters, is_counted)) >= raft::QuorumSize(voters.size());
   };
   if (have_quorum([&](uint64_t id) { return std::ranges::binary_search(plan.voters, id); })) {
+    if (plan.site.empty())
+      return "these members are a majority of the voters, so they can elect a leader by themselves";
     return "site \"" + plan.site +
            "\" is already primary, with a majority of the voters. If it has no leader, start its members";
   }
   if (raft.leader() != 0 ||
       have_quorum([&](uint64_t id) { return id == raft.id() || parts_.peers->IsSound(id); })) {
+    if (plan.site.empty()) return "this member still reaches a leader or a majority of the voters";
     return "the primary site is reachable. Use `keywayctl site switchover`, which loses no writes";
   }
   if (!HasData() || raft.IsBehindPromise())
@@ -142,10 +171,16 @@ void FailoverRequests::Promote(Answer answer) {
   const Self& self = *parts_.self;
   if (!self.fence.empty()) return answer.Fail(kFailoverRefused, self.fence);
   const Member* const own = parts_.state->members.Find(raft.id());
-  if (own == nullptr || own->site.empty()) {
-    return answer.Fail(kFailoverRefused, "this member belongs to no site. Use `keywayctl member recover`");
+  const auto& request = answer.As<kw_failover_request>();
+  std::span<const uint64_t> survivors;
+  if (request.action == KW_FAILOVER_RECOVER) {
+    if (request.req.size >= sizeof request) survivors = {request.voters, request.voter_count};
+    if (const std::string why = CheckSurvivors(survivors); !why.empty())
+      return answer.Fail(kFailoverRefused, why);
+  } else if (own == nullptr || own->site.empty()) {
+    return answer.Fail(kFailoverRefused, "this member belongs to no site. Use `keywayctl cluster recover`");
   }
-  const Fork plan = PlanFailover(*own);
+  const Fork plan = PlanFailover(*own, survivors);
   if (promotion_epoch_ != 0 || plan.ends.empty())
     return answer.Fail(kFailoverDelayed, "a failover is under way");
   if (const std::string why = ExplainRefusal(plan); !why.empty()) return answer.Fail(kFailoverRefused, why);
@@ -180,7 +215,7 @@ void FailoverRequests::Tick() {
   const bool is_done = raft.applied_epoch() == std::exchange(promotion_epoch_, 0);
   if (!promotion_) return;
   if (is_done) return promotion_.Ok(MakeReply(promotion_));
-  promotion_.Fail(kFailoverDelayed, "a majority of the site's members did not elect this member");
+  promotion_.Fail(kFailoverDelayed, "a majority of the new voters did not elect this member");
 }
 
 // ---- the old site ----------------------------------------------------------------------------------------

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// FailoverRequests answers KW_REQ_FAILOVER. `keywayctl site failover` and `site rejoin` choose the members, and ask for
-// confirmation. This class checks only what safety depends on. It belongs to the core thread.
+// FailoverRequests answers KW_REQ_FAILOVER. `keywayctl site failover`, `cluster recover` and `site rejoin` choose the
+// members, and ask for confirmation. This class checks only what safety depends on. It belongs to the core thread.
 #pragma once
 
 #include <cstdint>
 #include <memory>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -50,7 +51,9 @@ class FailoverRequests {
  private:
   [[nodiscard]] bool HasData() const { return !parts_.state->is_partial && parts_.damage->what().empty(); }
   [[nodiscard]] ReplyPtr MakeReply(const Answer& answer) const;
-  [[nodiscard]] Fork PlanFailover(const Member& own) const;
+  // With `survivors`, the plan is a recovery. Otherwise the members of this member's site become the voters.
+  [[nodiscard]] Fork PlanFailover(const Member& own, std::span<const uint64_t> survivors) const;
+  [[nodiscard]] std::string CheckSurvivors(std::span<const uint64_t> survivors) const;
   [[nodiscard]] std::string ExplainRefusal(const Fork& plan) const;
   void Promote(Answer answer);
   void Discard(Answer answer) const;

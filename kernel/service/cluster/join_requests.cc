@@ -182,7 +182,7 @@ std::string JoinRequests::Judge(const DiscoveryRequest& request, Requester* requ
                "Start the members that still have their data. If that is no majority, ") +
            (has_standby
                 ? "stop the primary site's members, and run `keywayctl site failover` for a standby site"
-                : "run `keywayctl member recover` on one of them");
+                : "run `keywayctl cluster recover`");
   }
   if (parts_.raft->role() != raft::Role::kLeader) return "";
   if (std::string reason = CheckPolicy(request); !reason.empty()) return reason;

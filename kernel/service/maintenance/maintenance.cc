@@ -49,7 +49,7 @@ const kw_status* Maintenance::MakeStatus(Arena* arena) const {
     status->history = arena->CopyOf(EncodeHistory(ReadHistory(*parts_.state, raft->applied_epoch())));
   }
   const std::vector<Alarm> alarms = ActiveAlarms(parts_.state->upkeep, *parts_.damage);
-  kw_slice* errors = arena->NewArray<kw_slice>(alarms.size() + 4);
+  kw_slice* errors = arena->NewArray<kw_slice>(alarms.size() + 5);
   status->errors = errors;
   if (status->leader == 0) errors[status->error_count++] = ToSlice("etcdserver: no leader");
   for (const Alarm& alarm : alarms) errors[status->error_count++] = arena->CopyOf(AlarmText(alarm));
@@ -62,6 +62,7 @@ const kw_status* Maintenance::MakeStatus(Arena* arena) const {
     errors[status->error_count++] = arena->CopyOf(is_fenced ? parts_.self->fence : parts_.availability->Describe());
   }
   if (!parts_.self->conflict.empty()) errors[status->error_count++] = arena->CopyOf(parts_.self->conflict);
+  if (parts_.state->closure.is_closed()) errors[status->error_count++] = arena->CopyOf(parts_.state->closure.Explain());
   return status;
 }
 

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
+#include "kernel/service/cluster/restore_verbs.h"
 #include "kernel/service/write/applier.h"
 #include "kernel/service/maintenance/snapshot_chunk.h"
 #include "kernel/service/admission/touches.h"
@@ -22,6 +23,8 @@ bool IsNew(const kw_snapshot_request& request) { return request.id == 0 || IsSin
 
 constexpr const char* kDamagedText =
     "the store of this member is damaged. Take the snapshot from another member, or run `keywayctl doctor`.";
+
+constexpr const char* kRestoredText = "the snapshot was aborted, because a restore has begun. Repeat it after the restore.";
 
 struct Chunk {
   Outcome outcome;
@@ -66,9 +69,10 @@ void Snapshots::Start(Answer answer) {
         {KW_RESOURCE_EXHAUSTED, 0},
         "too many snapshots are being read from this member. Try again later, or use another member.");
   }
+  if (parts_.state->closure.hides_keys()) return answer.Fail(kClusterClosed, parts_.state->closure.Explain());
   // With the entry that is under way, of which some is answered already.
   const uint64_t under_way = parts_.applier->is_within_entry() ? 1 : 0;
-  waiting_.push_back({std::move(answer), parts_.raft->applied_index() + under_way});
+  waiting_.push_back({std::move(answer), parts_.raft->applied_index() + under_way, parts_.state->closure.start_count()});
   Step();
 }
 
@@ -124,6 +128,10 @@ void Snapshots::Step() {
       asked.answer.Fail(permission);
       continue;
     }
+    if (parts_.state->closure.hides_keys() || asked.restore_count != parts_.state->closure.start_count()) {
+      asked.answer.Fail({KW_ABORTED, 0}, kRestoredText);
+      continue;
+    }
     const auto& request = asked.answer.As<kw_snapshot_request>();
     const auto revision = static_cast<int64_t>(request.id);
     const SnapshotReader::Backup backup{.from_revision = IsSince(request) ? revision : 0,
@@ -161,6 +169,7 @@ void Snapshots::Read(uint64_t id, std::shared_ptr<Source> source, Answer answer)
   const uint64_t late_ms = parts_.self->now_ms() + kClientSnapshotIdleMs;
   if (open.late_ms == 0) {
     open.begun_ms = parts_.self->now_ms();
+    open.restore_count = parts_.state->closure.start_count();
     open.late_ms = late_ms;
     open.pass = parts_.self->background->BeginPass(WorkKind::kBackup);
     // A continuous backup reads only what was written, and holds back compactions until it has.
@@ -200,6 +209,7 @@ void Snapshots::StartRead(uint64_t id, const std::shared_ptr<Work>& work) {
           Log(parts_.self->logger, KW_LOG_WARN, "client_snapshot_failed", {{"reason", chunk->error}});
           return work->answer.Fail(chunk->outcome, is_damaged ? kDamagedText : chunk->error);
         }
+        if (open.restore_count != parts_.state->closure.start_count()) return work->answer.Fail({KW_ABORTED, 0}, kRestoredText);
         DescribeHistory(work->reply.get());
         // Nothing of it is left here: whoever releases the reply closes the view, not [core].
         work->reply->companion = std::move(work->source);

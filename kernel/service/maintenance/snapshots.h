@@ -62,6 +62,7 @@ class Snapshots {
   struct Asked {
     Answer answer;
     uint64_t index = 0;  // What the engine has to have.
+    uint64_t restore_count = 0;  // See Closure::start_count().
   };
   // Shared by its replies, and by the job that reads it.
   struct Source {
@@ -75,6 +76,7 @@ class Snapshots {
     bool is_reading = false;  // Also while the next chunk waits for the budget.
     uint64_t begun_ms = 0, used_ms = 0;
     uint64_t late_ms = 0;  // Then it is read too slowly. Each chunk gives it more time.
+    uint64_t restore_count = 0;
   };
   // The request for one chunk.
   struct Work {

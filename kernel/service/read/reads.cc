@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "kernel/service/cluster/restore_verbs.h"
 #include "kernel/service/read/read_records.h"
 #include "kernel/service/verbs.h"
 
@@ -204,6 +205,9 @@ bool Reads::KeepsHistory() const {
 void Reads::Continue(std::shared_ptr<ReadTask> task) {
   if (!task->answer) return;
   if (task->answer.IsLeft()) return GiveUp(std::move(task), kLeft);
+  // A read restarts at the newest revision after a compaction, and so could show a part of a restore.
+  if (IsRefusedByClosure(*parts_.state, task->answer.request()) && task->is_repeatable())
+    return GiveUp(std::move(task), kClusterClosed, parts_.state->closure.Explain());
   if (task->waits_for_entry()) return between_.push_back(std::move(task));
   const size_t slice = std::min(kSliceKeys, std::max<size_t>(keys_left_, 1));
   const size_t bytes_before = task->reply->arena.bytes();

@@ -110,7 +110,8 @@ void Watches::OpenNow(uint64_t id, const kw_watch& watch) {
   if (!parts_.state->is_partial) Publish();  // Of an entry that is half applied, what was told already.
   const kw_slice key = watch.key.len == 0 ? ToSlice({"\0", 1}) : watch.key;  // As the hub has it.
   // STOPPED makes a client retry, on another member if it has one. Any other refusal would end its watch permanently.
-  if (parts_.availability->RefusesWatch(hub_->IsRedirectable(watch)) || parts_.self->host->IsBacklogged())
+  if (parts_.availability->RefusesWatch(hub_->IsRedirectable(watch)) || parts_.self->host->IsBacklogged() ||
+      parts_.state->closure.hides_keys())
     return hub_->Open(id, watch, Failure(KW_DETAIL_STOPPED));
   Outcome permission = PermissionOf(watch.caller, key, watch.end);
   bool is_paused = false;
@@ -322,6 +323,7 @@ void Watches::Flush() {
 void Watches::TakeUpState(const Applied& applied) {
   AskIfUsersChanged();
   if (!parts_.state->closed_prefixes.empty()) hub_->BeginAsking();
+  if (parts_.state->closure.hides_keys()) hub_->CancelAll(Failure(KW_DETAIL_STOPPED));
   hub_->OnRestored(applied.revision);
   if (applied.compact_revision > 0) hub_->OnCompacted(applied.compact_revision);
 }

@@ -9,11 +9,13 @@
 #include "kernel/service/availability/availability.h"
 #include "kernel/service/maintenance/alarms.h"
 #include "kernel/service/write/apply_read_ahead.h"
+#include "kernel/service/cluster/restore_verbs.h"
 #include "kernel/service/cluster/rule_changes.h"
 #include "kernel/service/commands.h"
 #include "kernel/service/read/read_records.h"
 #include "kernel/state/history.h"
 #include "kernel/state/key_prefix.h"
+#include "kernel/state/restore_steps.h"
 #include "keyway/closed_prefix.h"
 
 namespace keyway::core {
@@ -37,11 +39,18 @@ size_t CostOf(const kw_op* ops, size_t count) {
 size_t CostOf(const Proposal& proposal) {
   if (proposal.kind == ProposalKind::kAuthChange) return kKeysOfRange;  // It encodes a whole role.
   if (proposal.kind == ProposalKind::kRuleChange) return kKeysOfRange;  // The host reads all settings again.
+  if (proposal.kind == ProposalKind::kRestore) return restore::kWriteKeysMax / 4;
   if (proposal.kind != ProposalKind::kTxn) return kKeysOfLease;
   const kw_txn& txn = proposal.txn;
   size_t keys = 1;
   for (size_t i = 0; i < txn.cmp_count; ++i) keys += txn.cmps[i].end.len != 0 ? kKeysOfRange : 1;
   return keys + std::max(CostOf(txn.then_ops, txn.then_count), CostOf(txn.else_ops, txn.else_count));
+}
+
+bool ChangesKeys(const Proposal& proposal) {
+  // A restore has planned around the closed prefixes, so they must not change either.
+  return CommandOf(proposal.kind).writes ||
+         (proposal.kind == ProposalKind::kRuleChange && proposal.rule.kind == KW_RULE_CLOSED_PREFIX);
 }
 
 }  // namespace
@@ -172,6 +181,10 @@ Applier::Progress Applier::ApplyProposal() {
   const Proposal& proposal = at_->proposal;
   if (!at_->run.has_value() && !at_->lease_cursor.has_value() && !parts_.state->users.is_changing()) {
     // What the member that took it has found may have changed since.
+    if (parts_.state->closure.progress().has_value() && ChangesKeys(proposal)) {
+      Refuse(kClusterClosed, parts_.state->closure.Explain());
+      return Progress::kDone;
+    }
     Outcome outcome = CheckAlarms(parts_.state->upkeep, proposal);
     if (outcome.ok() && parts_.state->users.is_enabled()) {
       if (!at_->permission.has_value()) at_->permission.emplace(*parts_.state, proposal);
@@ -483,11 +496,36 @@ Applier::Progress Applier::ApplyFailover() {
   return Progress::kDone;
 }
 
-// By an alarm, or since the caller may not.
-void Applier::Refuse(Outcome outcome) {
+Applier::Progress Applier::ApplyRestore() {
+  const Proposal& command = at_->proposal;
+  State& state = *parts_.state;
+  const bool is_write = command.action == KW_RESTORE_WRITE;
+  // A crash must not bring back the users, or the readable keys, that such a step has taken away.
+  if (!is_write && !parts_.raft->SaveCommit(at_->entry.index)) return Progress::kBlocked;
+  const uint32_t reason_before = state.closure.reason();
+  const std::string refusal =
+      ApplyRestoreStep({command.action, command.restore_body, parts_.raft->applied_epoch(), parts_.self->now_ms()}, &state);
+  if (!refusal.empty()) return Fail({KW_FAILED_PRECONDITION, KW_DETAIL_NONE}, refusal);
+  const mvcc::PutTotals puts = state.mvcc->TakePuts();
+  state.puts += puts.count;
+  state.put_bytes += puts.bytes;
+  if (is_write) return End({});
+  const int64_t revision = state.mvcc->revision();
+  if (reason_before == KW_CLOSED_RESTORING || state.closure.reason() == KW_CLOSED_RESTORING) {
+    parts_.watches->hub().CancelAll(Failure(KW_DETAIL_COMPACTED), revision);
+    parts_.watches->hub().OnCompacted(state.mvcc->compact_revision());
+  }
+  parts_.self->host->OnRulesChanged(command.action == KW_RESTORE_FINISH ? uint32_t{KW_RULE_SETTING} : uint32_t{KW_RULE_RESTORE});
+  Log(parts_.self->logger, KW_LOG_WARN, "restore_step_applied", {{"step", NameRestoreAction(command.action)}, {"revision", revision}});
+  return End({});
+}
+
+// By an alarm, a restore, or since the caller may not.
+void Applier::Refuse(Outcome outcome, std::string_view text) {
   if (at_->proposal.kind == ProposalKind::kLeaseGrant) {
     parts_.state->leases->OnGrantRefused(at_->proposal.lease);
   }
+  if (!text.empty()) Fail(outcome, text);
   Tell(outcome);
 }
 

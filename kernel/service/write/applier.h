@@ -94,6 +94,7 @@ class Applier {
   Progress ApplyClusterVersion();
   Progress ApplyRuleChange();
   Progress ApplyFailover();
+  Progress ApplyRestore();
 
  private:
   // The entry that it stands at, and the proposal in it.
@@ -130,7 +131,7 @@ class Applier {
   bool BeginPurge();
   bool RevokePurgedLeases();
   void CountKeys() const;
-  void Refuse(Outcome outcome);
+  void Refuse(Outcome outcome, std::string_view text = {});
   void ReadMissing();
   void Tell(Outcome outcome);
   Progress End(Outcome outcome) {

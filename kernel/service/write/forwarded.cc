@@ -110,7 +110,8 @@ bool Forwarded::IsNewKey(const Proposal& proposal) const {
 // An entry that cannot be applied would end every member, at each start again.
 Outcome Forwarded::Check(const FrameHeader& header, const Proposal& proposal, size_t bytes) const {
   // A rule has size limits of its own, so that a small request limit cannot block its own reset.
-  const Outcome size = proposal.kind == ProposalKind::kRuleChange ? Outcome{} : parts_.admission->CheckSize(bytes);
+  const bool has_own_limit = proposal.kind == ProposalKind::kRuleChange || proposal.kind == ProposalKind::kRestore;
+  const Outcome size = has_own_limit ? Outcome{} : parts_.admission->CheckSize(bytes);
   if (!size.ok()) return size;
   const auto check = CommandOf(proposal.kind).check;
   return check == nullptr ? kNeverSent : (this->*check)(header, proposal);
@@ -126,6 +127,11 @@ Outcome Forwarded::CheckTxn(const FrameHeader&, const Proposal& proposal) const 
 Outcome Forwarded::CheckGrant(const FrameHeader&, const Proposal& proposal) const {
   if (proposal.lease == 0 || proposal.ttl_s <= 0) return kNeverSent;
   return parts_.admission->CheckGrant(proposal.ttl_s);
+}
+
+Outcome Forwarded::CheckRestore(const FrameHeader&, const Proposal& proposal) const {
+  if (!parts_.state->members.IsActive(kFeatureOnlineRecovery)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
+  return parts_.admission->CheckRestoreSize(proposal.action, proposal.restore_body.size());
 }
 
 // It led when it took a renewal.

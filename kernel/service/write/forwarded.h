@@ -52,6 +52,7 @@ class Forwarded {
   Outcome TakeAll(const FrameHeader&, const Proposal&) const { return {}; }
   Outcome CheckTxn(const FrameHeader& header, const Proposal& proposal) const;
   Outcome CheckGrant(const FrameHeader& header, const Proposal& proposal) const;
+  Outcome CheckRestore(const FrameHeader& header, const Proposal& proposal) const;
   Outcome CheckLeaseCheckpoint(const FrameHeader& header, const Proposal& proposal) const;
   Outcome CheckAuthChange(const FrameHeader& header, const Proposal& proposal) const;
   Outcome CheckPublished(const FrameHeader& header, const Proposal& proposal) const;

@@ -67,6 +67,7 @@ bool OwnProposals::EndsLeases() const {
   if (raft.TermAt(raft.applied_index()) != raft.term())
     return false;  // Grants of earlier terms may still come.
   // Nothing is deleted where nothing can be written.
+  if (parts_.state->closure.progress().has_value()) return false;
   return !parts_.damage->IsCorrupt() && !parts_.state->upkeep.HasAlarm(KW_ALARM_CORRUPT);
 }
 
@@ -174,6 +175,11 @@ void OwnProposals::NameHistory() {
   if (origin == ForkKind::kUnknown && raft.first_index() == kBootstrapIndex) origin = ForkKind::kBootstrap;
   if (origin == ForkKind::kUnknown && raft.TermAt(kRestoreIndex) == 1) origin = ForkKind::kRestore;
   std::string command;
+  if (origin == ForkKind::kBootstrap && parts_.availability->IsBeforeWitnesses()) {
+    for (const uint64_t voter : raft.configuration().voters) {
+      EncodeRuleProposal({}, MakeRestoreRule(NameWaitingRule(voter)), /*removes=*/false, &command);
+    }
+  }
   EncodeRuleProposal({}, MakeHistoryRule(EncodeHistory(history)), /*removes=*/false, &command);
   parts_.proposals->ProposeAlone(command);
 }

@@ -44,7 +44,8 @@ class OwnProposals {
   void CheckpointLeases();
   // Of users that came with a backup, which has none.
   void GiveTokenKey();
-  // Replaces a provisional history ID, which clusters that were set up alike share, by a random one.
+  // Replaces a provisional history ID, which clusters that were set up alike share, by a random one. With the same entry, a new
+  // cluster begins to wait for its witnesses.
   void NameHistory();
   // See initial_auth.h.
   void EnableInitialAuth();

@@ -27,6 +27,7 @@ inline constexpr uint32_t kClusterVersionOldest = 1;
 inline constexpr uint32_t kClusterVersionFloor = 8;
 
 inline constexpr Feature kFeatureClosedLeases = {"closed-leases", 9};
+inline constexpr Feature kFeatureOnlineRecovery = {"online-recovery", 9};
 
 // The rows up to the floor are only listed. keyway/replay_gates.h has the checks that older data still needs.
 inline constexpr Feature kFeatures[] = {
@@ -34,7 +35,7 @@ inline constexpr Feature kFeatures[] = {
     {"read-replicas", 3},   {"external-roles", 3}, {"cluster-settings", 4},    {"sites", 5},
     {"prefix-quotas", 5},   {"client-limits", 5},  {"compressed-segments", 6}, {"alarm-origins", 6},
     {"client-blocks", 6},   {"history-record", 6}, {"large-requests", 6},      {"follower-commits", 7},
-    {"closed-prefixes", 8}, kFeatureClosedLeases,
+    {"closed-prefixes", 8}, kFeatureClosedLeases,  kFeatureOnlineRecovery,
 };
 
 inline constexpr uint32_t kClusterVersionNewest =

@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// A history is one sequence of revisions. A bootstrap, a restore, `member recover`, force_new_cluster and a failover
+// A history is one sequence of revisions. A bootstrap, a restore, a recovery, force_new_cluster and a failover
 // each start one. Its record lists a Fork for each ancestor, the oldest first, and ends with its own Fork. The kernel,
 // backups and tools share this header, which has no dependencies. docs/adr/0038-one-record-of-a-history.md has the design.
 //
 //   record: any number of (varint length | fork). A later release may append fields to a fork.
 //   fork:   ID | derived ID | kind | fork revision | start revision | committed revision | epoch |
-//           count | voter, each | count | (term | index), each | length | site. All numbers are varints.
+//           count | voter, each | count | (term | index), each | length | site | restored ID, unless it is 0.
+//           All numbers are varints.
 #pragma once
 
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <initializer_list>
 #include <optional>
 #include <string>
@@ -32,7 +34,10 @@ enum class ForkKind : uint8_t {
   kRestore = 2,
   kRecovery = 3,
   kForced = 4,
-  kFailover = 5,
+  kFailover = 5,  // Without a site, it is `keywayctl cluster recover`.
+  // These two continue their parent's Raft log. See keyway/restore.h.
+  kOnlineRestore = 6,
+  kAbortedRestore = 7,
 };
 
 // The start of one history.
@@ -46,6 +51,13 @@ struct Fork {
   [[nodiscard]] bool is_provisional() const { return id == derived_id; }
   // Returns whether `other_id` is this history's ID, or was its provisional one.
   [[nodiscard]] bool HasId(uint64_t other_id) const { return other_id == id || other_id == derived_id; }
+  // Returns whether the members of the parent history reach this one by ordinary replication.
+  [[nodiscard]] bool continues_log() const {
+    return kind == ForkKind::kOnlineRestore || kind == ForkKind::kAbortedRestore;
+  }
+  [[nodiscard]] bool is_restore() const {
+    return kind == ForkKind::kRestore || kind == ForkKind::kOnlineRestore;
+  }
   friend bool operator==(const Fork&, const Fork&) = default;
 
   uint64_t id = 0;
@@ -61,6 +73,8 @@ struct Fork {
   std::vector<uint64_t> voters;  // Sorted. prefix_copy_origin.h has another use of it.
   // The last committed entry, and then the last entry of each term in the rest of the log that the fork has kept.
   std::vector<LogEnd> ends;
+
+  uint64_t restored_id = 0;  // For kOnlineRestore: the history of the backup, or 0 if that is unknown.
 };
 
 // It is empty if the history is unknown. Otherwise back() is the history itself.
@@ -110,16 +124,21 @@ inline bool ContainsRevision(const HistoryRecord& history, uint64_t id, int64_t 
 
 // Returns the record of the history that `fork` starts from `parent`, which may be empty.
 inline HistoryRecord ExtendHistory(HistoryRecord parent, Fork fork) {
-  if (parent.size() >= kForksKept) parent.erase(parent.begin(), parent.end() - (kForksKept - 1));
+  while (parent.size() >= kForksKept) {
+    // Members compare the forks that began a log, so the newest of those stays.
+    const bool is_needed = std::all_of(parent.begin() + 1, parent.end(), std::mem_fn(&Fork::continues_log));
+    parent.erase(parent.begin() + (is_needed ? 1 : 0));
+  }
   parent.push_back(std::move(fork));
   return parent;
 }
 
 // Returns the procedure's name, as the manual has it.
-constexpr std::string_view NameForkKind(ForkKind kind) {
-  constexpr std::string_view kNames[] = {"unknown",        "bootstrap",         "restore",
-                                         "member recover", "force_new_cluster", "site failover"};
-  return kNames[kind <= ForkKind::kFailover ? static_cast<size_t>(kind) : 0];
+inline std::string_view NameFork(const Fork& fork) {
+  constexpr std::string_view kNames[] = {"unknown",           "bootstrap",     "restore", "member recover",
+                                         "force_new_cluster", "site failover", "restore", "restore --abort"};
+  if (fork.kind == ForkKind::kFailover && fork.site.empty()) return "cluster recover";
+  return kNames[fork.kind <= ForkKind::kAbortedRestore ? static_cast<size_t>(fork.kind) : 0];
 }
 
 namespace history_coding {
@@ -127,6 +146,11 @@ namespace history_coding {
 inline void PutNumber(std::string* out, uint64_t number) {
   for (; number >= 0x80; number >>= 7) out->push_back(static_cast<char>(number | 0x80));
   out->push_back(static_cast<char>(number));
+}
+
+inline void PutText(std::string* out, std::string_view text) {
+  PutNumber(out, text.size());
+  out->append(text);
 }
 
 // After a failure, ok() is false and all results are empty.
@@ -174,6 +198,7 @@ inline bool DecodeFork(Input input, Fork* fork) {
   fork->ends.resize(input.TakeNumber(input.remaining()));
   for (Fork::LogEnd& end : fork->ends) end = {input.TakeNumber(), input.TakeNumber()};
   fork->site = input.TakeBytes();
+  if (input.remaining() != 0) fork->restored_id = input.TakeNumber();
   return input.ok() && fork->id != 0 && std::ranges::is_sorted(fork->voters) &&
          (fork->kind != ForkKind::kFailover || !fork->ends.empty());
 }
@@ -199,9 +224,9 @@ inline std::string EncodeHistory(const HistoryRecord& history) {
       PutNumber(&bytes, end.term);
       PutNumber(&bytes, end.index);
     }
-    PutNumber(&bytes, fork.site.size());
-    PutNumber(&out, bytes.size() + fork.site.size());
-    out.append(bytes).append(fork.site);
+    history_coding::PutText(&bytes, fork.site);
+    if (fork.restored_id != 0) PutNumber(&bytes, fork.restored_id);
+    history_coding::PutText(&out, bytes);
   }
   return out;
 }

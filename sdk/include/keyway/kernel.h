@@ -86,7 +86,8 @@ extern "C" {
   KIND(KW_REQ_REVISION_TIMES, 53, "revision_times", "reads")                /* times     times      */ \
   KIND(KW_REQ_MEMBER_DEMOTE, 54, "member_demote", "admin")                  /* member    members    */ \
   KIND(KW_REQ_FAILOVER, 55, "failover", "admin")                            /* failover  failover   */ \
-  KIND(KW_REQ_CLOSE_CONNECTIONS, 56, "close_connections", "admin")          /* close     reports    */
+  KIND(KW_REQ_CLOSE_CONNECTIONS, 56, "close_connections", "admin")          /* close     reports    */ \
+  KIND(KW_REQ_RESTORE, 57, "restore", "admin")                              /* restore   rules      */
 #define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
 enum {
   KW_REQUEST_KINDS(KW_REQUEST_KIND_)
@@ -120,7 +121,9 @@ enum {
   KW_REQ_HISTORY = 2048,
   /* Since 1.8. RANGE, TXN: the client knows that the keys of closed prefixes may be outdated, so a range that is wider than
    * such a prefix includes them. See kw_rule_request. */
-  KW_REQ_ACCEPTS_CLOSED = 4096
+  KW_REQ_ACCEPTS_CLOSED = 4096,
+  /* Since 1.8. RANGE: the request comes from `keywayctl restore`, needs the role root, and reads a closed cluster too. */
+  KW_REQ_RESTORING = 8192
 };
 
 /* Who asks. Each request and each watch says it; one that does not is refused. */
@@ -384,13 +387,37 @@ enum {
   KW_FAILOVER_PROMOTE = 1, /* this standby member asks its site to elect it, which makes the site primary */
   KW_FAILOVER_READ = 2,    /* on a fenced member: the reply's `snapshot` has the next records, or none at the end */
   KW_FAILOVER_REJOIN = 3,  /* this fenced member discards its data, restarts, and copies the new primary site's data */
-  KW_FAILOVER_DISCARD = 4  /* since 1.5: this member, which awaits space, discards its data to receive a snapshot */
+  KW_FAILOVER_DISCARD = 4, /* since 1.5: this member, which awaits space, discards its data to receive a snapshot */
+  KW_FAILOVER_RECOVER = 5  /* since 1.8: this member asks `voters` to elect it, which makes them the only voters */
 };
 typedef struct kw_failover_request {
   kw_request req;
   uint64_t action;  /* KW_FAILOVER_ */
   int64_t revision; /* READ: the first revision to read. REJOIN: this member's revision, as a confirmation */
+  const uint64_t *voters; /* since 1.8. RECOVER: member IDs, including this member's */
+  size_t voter_count;
 } kw_failover_request;
+
+/* Since 1.8. One step of `keywayctl restore`. It needs the role root, and the actions from FREEZE on need the feature
+ * "online-recovery". docs/internals/formats.md has the layout of each body. A refusal has the code FAILED_PRECONDITION. */
+enum {
+  KW_RESTORE_STATUS = 0,      /* the reply has `status`, and the `rules` of the kind KW_RULE_RESTORE */
+  KW_RESTORE_PREVIEW = 1,     /* the reply's `rules` name the users, roles and rules that FINISH would change */
+  KW_RESTORE_START_EMPTY = 2, /* asks a waiting cluster to open. Repeat it until STATUS shows the result */
+  /* For an INTERNAL caller in the section [backup], while the cluster waits. It reports whether the destination has
+   * earlier data. */
+  KW_RESTORE_WITNESS = 3,
+  KW_RESTORE_FREEZE = 4, /* stops writes, or takes an unfinished restore over */
+  KW_RESTORE_START = 5,  /* stops reads, too, and skips revisions */
+  KW_RESTORE_WRITE = 6,
+  KW_RESTORE_FINISH = 7, /* replaces users, roles and rules, begins a history, and opens the cluster */
+  KW_RESTORE_ABORT = 8
+};
+typedef struct kw_restore_request {
+  kw_request req;
+  uint64_t action; /* KW_RESTORE_ */
+  kw_slice body;
+} kw_restore_request;
 
 /* Since 1.5. Closes the connections that match all fields that are set, on every member (keyway/connections.h). It needs
  * the role root, and no leader. The reply has `members` and `reports`. A member that has done it reports {"closed":N}. */
@@ -496,6 +523,7 @@ enum { KW_RULE_SETTING = 1, KW_RULE_QUOTA = 2 /* since 1.4 */, KW_RULE_LIMIT = 3
 enum { KW_RULE_FAILOVER = 6 }; /* since 1.4: the record of past failovers, which only the kernel writes */
 enum { KW_RULE_HISTORY = 7 };  /* since 1.5: the record of kw_status.history, which only the kernel writes */
 enum { KW_RULE_CLOSED_PREFIX = 8 }; /* since 1.7: see kw_rule_request */
+enum { KW_RULE_RESTORE = 9 };       /* since 1.8: only the kernel writes these, and a restore leaves them out */
 enum { KW_RULE_NAME_BYTES_MAX = 4096, KW_RULE_VALUE_BYTES_MAX = 65536 };
 typedef struct kw_rule {
   uint32_t kind, reserved; /* KW_RULE_ */
@@ -757,6 +785,14 @@ enum {
   KW_IMPAIRED_FENCED = 8
 };
 
+/* Since 1.8. Why the whole cluster refuses requests for data. Logins, status and membership changes still work. */
+enum {
+  KW_CLOSED_NONE = 0,
+  KW_CLOSED_WAITING = 1,  /* the cluster is new, and earlier data may exist */
+  KW_CLOSED_FROZEN = 2,   /* a restore has stopped the writes. Reads, watches and snapshots still work */
+  KW_CLOSED_RESTORING = 3 /* a restore is replacing the keys */
+};
+
 /* State of this node, kept current by the kernel; read with relaxed atomic loads, [any]. */
 typedef struct kw_node_state {
   uint32_t size, reserved;
@@ -776,6 +812,7 @@ typedef struct kw_node_state {
   /* Since ABI 1.5. */
   uint64_t short_of_memory; /* 1 while this node is near its memory limit; plugins should then hold less for each client */
   uint64_t impairment;        /* since 1.5: KW_IMPAIRED_; it may be 0 before `serving` is 1 */
+  uint64_t closed;            /* since 1.8: KW_CLOSED_; the node is not ready unless this is 0 */
 } kw_node_state;
 
 typedef struct kw_observed kw_observed; /* keyway/observer.h */

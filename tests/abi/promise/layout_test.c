@@ -585,10 +585,17 @@ LAYOUT(kw_times_request, revisions, 120, 8);
 LAYOUT(kw_times_request, revision_count, 128, 8);
 LAYOUT(kw_times_request, after_revision, 136, 8);
 
-SIZE(kw_failover_request, 128, 8);
+SIZE(kw_failover_request, 144, 8);
 LAYOUT(kw_failover_request, req, 0, 112);
 LAYOUT(kw_failover_request, action, 112, 8);
 LAYOUT(kw_failover_request, revision, 120, 8);
+LAYOUT(kw_failover_request, voters, 128, 8);
+LAYOUT(kw_failover_request, voter_count, 136, 8);
+
+SIZE(kw_restore_request, 136, 8);
+LAYOUT(kw_restore_request, req, 0, 112);
+LAYOUT(kw_restore_request, action, 112, 8);
+LAYOUT(kw_restore_request, body, 120, 16);
 
 SIZE(kw_close_request, 152, 8);
 LAYOUT(kw_close_request, req, 0, 112);
@@ -898,7 +905,7 @@ LAYOUT(kw_watch, credit_bytes, 96, 8);
 LAYOUT(kw_watch, sink, 104, 8);
 LAYOUT(kw_watch, ctx, 112, 8);
 
-SIZE(kw_node_state, 136, 8);
+SIZE(kw_node_state, 144, 8);
 LAYOUT(kw_node_state, size, 0, 4);
 LAYOUT(kw_node_state, reserved, 4, 4);
 LAYOUT(kw_node_state, cluster_id, 8, 8);
@@ -917,6 +924,7 @@ LAYOUT(kw_node_state, is_read_replica, 104, 8);
 LAYOUT(kw_node_state, request_bytes_max, 112, 8);
 LAYOUT(kw_node_state, short_of_memory, 120, 8);
 LAYOUT(kw_node_state, impairment, 128, 8);
+LAYOUT(kw_node_state, closed, 136, 8);
 
 SIZE(kw_kernel, 88, 8);
 LAYOUT(kw_kernel, size, 0, 4);

@@ -40,6 +40,7 @@ class FailoverWorld {
     std::optional<int32_t> code;
     int64_t revision = 0, fork_revision = 0;
     std::set<std::string> keys;
+    uint64_t survivor = 0;
   };
 
   explicit FailoverWorld(uint64_t seed) : world(seed, kAllSlots, kAllSlots) {
@@ -117,6 +118,11 @@ class FailoverWorld {
     ask.request = {
         .req = {.size = sizeof ask.request, .kind = KW_REQ_FAILOVER}, .action = action, .revision = revision};
     ask.request.req.caller.kind = KW_CALLER_ANONYMOUS;
+    if (action == KW_FAILOVER_RECOVER && CoreOf(slot) != nullptr) {  // The member is the only survivor.
+      ask.survivor = CoreOf(slot)->member_id();
+      ask.request.voters = &ask.survivor;
+      ask.request.voter_count = 1;
+    }
     ask.request.req.ctx = &ask;
     ask.request.req.done = [](kw_request* self, int32_t code, const kw_error*, kw_reply* reply) {
       auto* const own = static_cast<Ask*>(self->ctx);
@@ -308,6 +314,55 @@ size_t RecoverDuringSnapshot(FailoverWorld* sites, size_t slot, std::string_view
   EXPECT_EQ(sites->world.failure(), "");
   sites->world.RunUntil(kFailoverPatienceNs, [&] { return sites->CoreOf(slot) != nullptr; });
   return sites->CoreOf(slot) == nullptr ? 0 : sites->CoreOf(slot)->mvcc().key_count();
+}
+
+TEST(ClusterRecover, IsRefusedWhileAnotherVoterIsConnected) {
+  FailoverWorld sites(1);
+  EXPECT_EQ(sites.Call(kEastSlot, KW_FAILOVER_RECOVER).code, KW_FAILED_PRECONDITION);
+  EXPECT_TRUE(sites.IsWhole(kEastSlot));
+}
+
+TEST(ClusterRecover, SurvivesACrashAtAnyCallAndFencesTheLostVoters) {
+  for (uint64_t call = 1; call <= 30 && !HasFailure(); ++call) {
+    SCOPED_TRACE("call " + std::to_string(call));
+    FailoverWorld sites(call);
+    sites.Pass(kSecond);
+    for (const size_t lost : {1, 2}) sites.world.Stop(lost);
+    sites.Pass(3 * kSecond);
+    sites.world.node(0).DieAtCall(call);
+    bool serves = false;
+    for (int attempt = 0; attempt < 10 && !serves; ++attempt) {
+      sites.world.Start(0);
+      sites.Call(0, KW_FAILOVER_RECOVER);
+      serves = sites.Write(0, 3);
+    }
+    ASSERT_TRUE(serves) << sites.Describe();
+    sites.StartSite(kEastSlot);
+    EXPECT_TRUE(sites.Run(kFailoverPatienceNs, [&] { return sites.IsFenced(1) && sites.IsFenced(2); }))
+        << sites.Describe();
+    EXPECT_TRUE(sites.Write(kWestSlot));
+    EXPECT_EQ(sites.CountMissingWrites(kWestSlot, 0), 0U);
+  }
+}
+
+// FailoverWorld checks that the two acknowledge no revision twice.
+TEST(ClusterRecover, OfTwoSurvivorsBehindAPartitionOneIsFenced) {
+  for (uint64_t seed = 1; seed <= 10 && !HasFailure(); ++seed) {
+    FailoverWorld sites(seed);
+    sites.Pass(kSecond);
+    sites.StopSite(kWestSlot);
+    sites.world.Stop(2);
+    sites.Cut(0, kEastSlot);
+    sites.Pass(10 * kSecond);
+    for (const size_t slot : {0, 1}) {
+      ASSERT_EQ(sites.Call(slot, KW_FAILOVER_RECOVER).code, KW_OK) << sites.Describe();
+      ASSERT_TRUE(sites.Write(slot));
+    }
+    sites.world.network().HealAll();
+    sites.Pass(10 * kSecond);
+    ASSERT_NE(sites.IsFenced(0), sites.IsFenced(1)) << sites.Describe();
+    EXPECT_TRUE(sites.Write(sites.IsFenced(0) ? 1 : 0));
+  }
 }
 
 TEST(SiteCatchUp, ASiteThatLosesItsPrimaryDuringTheTransferCanTakeOver) {

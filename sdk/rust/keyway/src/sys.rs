@@ -763,7 +763,8 @@ pub const KW_REQ_REVISION_TIMES: u32 = 53;
 pub const KW_REQ_MEMBER_DEMOTE: u32 = 54;
 pub const KW_REQ_FAILOVER: u32 = 55;
 pub const KW_REQ_CLOSE_CONNECTIONS: u32 = 56;
-pub const KW_REQ_END: u32 = 57;
+pub const KW_REQ_RESTORE: u32 = 57;
+pub const KW_REQ_END: u32 = 58;
 
 pub const KW_REQ_SERIALIZABLE: u32 = 1;
 pub const KW_REQ_PHYSICAL: u32 = 2;
@@ -776,6 +777,7 @@ pub const KW_REQ_CHECKED: u32 = 1024;
 pub const KW_REQ_MIGRATION: u32 = 16384;
 pub const KW_REQ_HISTORY: u32 = 2048;
 pub const KW_REQ_ACCEPTS_CLOSED: u32 = 4096;
+pub const KW_REQ_RESTORING: u32 = 8192;
 
 pub const KW_CALLER_ANONYMOUS: u32 = 1;
 pub const KW_CALLER_USER: u32 = 2;
@@ -1095,6 +1097,7 @@ pub const KW_FAILOVER_PROMOTE: u32 = 1;
 pub const KW_FAILOVER_READ: u32 = 2;
 pub const KW_FAILOVER_REJOIN: u32 = 3;
 pub const KW_FAILOVER_DISCARD: u32 = 4;
+pub const KW_FAILOVER_RECOVER: u32 = 5;
 
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -1102,6 +1105,26 @@ pub struct kw_failover_request {
     pub req: kw_request,
     pub action: u64,
     pub revision: i64,
+    pub voters: *const u64,
+    pub voter_count: usize,
+}
+
+pub const KW_RESTORE_STATUS: u32 = 0;
+pub const KW_RESTORE_PREVIEW: u32 = 1;
+pub const KW_RESTORE_START_EMPTY: u32 = 2;
+pub const KW_RESTORE_WITNESS: u32 = 3;
+pub const KW_RESTORE_FREEZE: u32 = 4;
+pub const KW_RESTORE_START: u32 = 5;
+pub const KW_RESTORE_WRITE: u32 = 6;
+pub const KW_RESTORE_FINISH: u32 = 7;
+pub const KW_RESTORE_ABORT: u32 = 8;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_restore_request {
+    pub req: kw_request,
+    pub action: u64,
+    pub body: kw_slice,
 }
 
 #[repr(C)]
@@ -1246,6 +1269,8 @@ pub const KW_RULE_FAILOVER: u32 = 6;
 pub const KW_RULE_HISTORY: u32 = 7;
 
 pub const KW_RULE_CLOSED_PREFIX: u32 = 8;
+
+pub const KW_RULE_RESTORE: u32 = 9;
 
 pub const KW_RULE_NAME_BYTES_MAX: u32 = 4096;
 pub const KW_RULE_VALUE_BYTES_MAX: u32 = 65536;
@@ -1569,6 +1594,11 @@ pub const KW_IMPAIRED_LOG_STALLED: u32 = 6;
 pub const KW_IMPAIRED_APPLY_STALLED: u32 = 7;
 pub const KW_IMPAIRED_FENCED: u32 = 8;
 
+pub const KW_CLOSED_NONE: u32 = 0;
+pub const KW_CLOSED_WAITING: u32 = 1;
+pub const KW_CLOSED_FROZEN: u32 = 2;
+pub const KW_CLOSED_RESTORING: u32 = 3;
+
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct kw_node_state {
@@ -1590,6 +1620,7 @@ pub struct kw_node_state {
     pub request_bytes_max: u64,
     pub short_of_memory: u64,
     pub impairment: u64,
+    pub closed: u64,
 }
 
 #[repr(C)]
@@ -2101,14 +2132,14 @@ zero! {
     kw_request kw_range kw_range_request kw_cmp kw_op kw_txn kw_txn_request kw_compact_request
     kw_lease_request kw_member_request kw_user_request kw_permission kw_role_request kw_alarm kw_alarm_request
     kw_downgrade_request kw_snapshot_request kw_browse_request kw_inspect_request kw_setting_request
-    kw_rule_request kw_quota_request kw_times_request kw_failover_request kw_close_request kw_op_result
-    kw_member kw_member_site kw_lease_info kw_status kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record
-    kw_snapshot_user kw_snapshot_role kw_rule kw_snapshot kw_member_version kw_feature kw_versions
-    kw_key_entry kw_listing kw_member_report kw_reload_info kw_prefix_usage kw_quota kw_revision_time
-    kw_revision_times kw_failover_info kw_reply kw_event kw_watch_batch kw_delivery kw_watch_sink kw_watch
-    kw_node_state kw_kernel kw_sample kw_observer kw_samples kw_touch kw_observed kw_request_observer
-    kw_http_request kw_http_response kw_http_responder kw_http_handler kw_http_mount kw_http_mounts kw_inner
-    kw_keys kw_live kw_admission_query kw_admission_verdict kw_admission_cost kw_admission_delivery
-    kw_key_access kw_policy_query kw_policy_decision kw_admission kw_usage kw_recorder kw_connection_source
-    kw_connections
+    kw_rule_request kw_quota_request kw_times_request kw_failover_request kw_restore_request kw_close_request
+    kw_op_result kw_member kw_member_site kw_lease_info kw_status kw_hash kw_auth_info kw_snapshot_lease
+    kw_snapshot_record kw_snapshot_user kw_snapshot_role kw_rule kw_snapshot kw_member_version kw_feature
+    kw_versions kw_key_entry kw_listing kw_member_report kw_reload_info kw_prefix_usage kw_quota
+    kw_revision_time kw_revision_times kw_failover_info kw_reply kw_event kw_watch_batch kw_delivery
+    kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples kw_touch kw_observed
+    kw_request_observer kw_http_request kw_http_response kw_http_responder kw_http_handler kw_http_mount
+    kw_http_mounts kw_inner kw_keys kw_live kw_admission_query kw_admission_verdict kw_admission_cost
+    kw_admission_delivery kw_key_access kw_policy_query kw_policy_decision kw_admission kw_usage kw_recorder
+    kw_connection_source kw_connections
 }

@@ -117,7 +117,9 @@ fn structs_lie_as_in_c() {
     layout!(kw_quota_request, 120, 8, req 0 112, children_max 112 8);
     layout!(kw_times_request, 144, 8, req 0 112, time_us 112 8, revisions 120 8, revision_count 128 8,
         after_revision 136 8);
-    layout!(kw_failover_request, 128, 8, req 0 112, action 112 8, revision 120 8);
+    layout!(kw_failover_request, 144, 8, req 0 112, action 112 8, revision 120 8, voters 128 8, voter_count
+        136 8);
+    layout!(kw_restore_request, 136, 8, req 0 112, action 112 8, body 120 16);
     layout!(kw_close_request, 152, 8, req 0 112, user 112 16, address 128 16, spared 144 8);
     layout!(kw_op_result, 48, 8, kind 0 4, flags 4 4, count 8 8, records 16 8, record_count 24 8, nested 32 8,
         nested_count 40 8);
@@ -177,10 +179,10 @@ fn structs_lie_as_in_c() {
     layout!(kw_watch_sink, 16, 8, this 0 8, deliver 8 8);
     layout!(kw_watch, 120, 8, size 0 4, flags 4 4, caller 8 48, key 56 16, end 72 16, start_revision 88 8,
         credit_bytes 96 8, sink 104 8, ctx 112 8);
-    layout!(kw_node_state, 136, 8, size 0 4, reserved 4 4, cluster_id 8 8, member_id 16 8, leader_id 24 8,
+    layout!(kw_node_state, 144, 8, size 0 4, reserved 4 4, cluster_id 8 8, member_id 16 8, leader_id 24 8,
         raft_term 32 8, revision 40 8, is_learner 48 8, leader_lost_ns 56 8, serving 64 8, corrupt 72 8,
         no_space 80 8, loading 88 8, safe_to_stop 96 8, is_read_replica 104 8, request_bytes_max 112 8,
-        short_of_memory 120 8, impairment 128 8);
+        short_of_memory 120 8, impairment 128 8, closed 136 8);
     layout!(kw_kernel, 88, 8, size 0 4, reserved 4 4, submit 8 8, watch_open 16 8, watch_credit 24 8,
         watch_progress 32 8, watch_close 40 8, state 48 8, plugins 56 8, hold_record 64 8, release_record 72
         8, observe 80 8);
