@@ -36,7 +36,7 @@ keyway_host_library(keyway_system LIGHT FOLDER system
 keyway_host_library(keyway_common FOLDER common
   SOURCES base_config.cc channel.cc config_file.cc directory_lock.cc distribution.cc etcd_layout.cc file_status.cc
           generated_cluster.cc installation.cc machine_defaults.cc member_summary.cc start_undo.cc
-  LIBS keyway_layout keyway_plugin_host keyway_process keyway_resources keyway_status keyway_system)
+  LIBS keyway_layout keyway_plugin_host keyway_process keyway_release keyway_resources keyway_status keyway_system)
 keyway_host_library(keyway_offline FOLDER offline
   SOURCES bulk_load.cc etcd_replay.cc imported_index.cc loss_counter.cc offline_recovery.cc state_import.cc offline.cc
   LIBS keyway_core keyway_etcd_codec keyway_etcd_file keyway_status)
@@ -52,7 +52,8 @@ keyway_host_library(keyway_start COLD FOLDER start
           path_options.cc start_policy.cc warnings.cc
   LIBS keyway_common keyway_data)
 keyway_host_library(keyway_policy FOLDER policy
-  SOURCES auto_compaction.cc autopilot.cc browse.cc change_warnings.cc history_scan.cc key_search.cc policy_host.cc
+  SOURCES auto_compaction.cc autopilot.cc browse.cc change_warnings.cc history_scan.cc key_search.cc lock_delay.cc policy_host.cc
+          restore_requests.cc witnesses.cc
           copy_guard.cc quota_usage.cc rule_requests.cc slow_leader.cc space_guard.cc transfer_backoff.cc
   LIBS keyway_api keyway_limits keyway_sdk keyway_text)
 keyway_host_library(keyway_live_options COLD FOLDER live

@@ -39,6 +39,7 @@ constexpr Reach GetReach(uint32_t kind) {
     case KW_REQ_INSPECT_CLUSTER:
     case KW_REQ_RULE_SET:
     case KW_REQ_FAILOVER:
+    case KW_REQ_RESTORE:
       return Reach::kByArguments;
     case KW_REQ_HASH_KV:
     case KW_REQ_HASH:
@@ -163,6 +164,11 @@ void KeyAccesses::AddRequest(const kw_request& request, bool is_admin, std::span
         AddPrefix(action == KW_FAILOVER_READ ? KW_VERB_READ : KW_VERB_DELETE, "");
       return;
     }
+    case KW_REQ_RESTORE:
+      // The preview asks for the same, so that a policy refuses a restore before the cluster is closed.
+      if (CastRequest<kw_restore_request>(request).action == KW_RESTORE_STATUS) return;
+      for (const uint32_t verb : {KW_VERB_PUT, KW_VERB_DELETE, KW_VERB_COMPACT}) AddPrefix(verb, "");
+      return;
     default:
       return;
   }

@@ -71,6 +71,8 @@ RequestClass ClassifyRequest(const kw_request& request) {
       FindSingleReadKey(request) == "health") {
     return RequestClass::kExempt;
   }
+  if (request.kind == KW_REQ_RANGE && (request.flags & KW_REQ_RESTORING) != 0)
+    return RequestClass::kAdministration;
   if (IsDataRequest(request)) return RequestClass::kData;
   switch (request.kind) {
     case KW_REQ_LEASE_KEEP_ALIVE:

@@ -387,6 +387,7 @@ class Daemon {
     const bool joins = config_.join_existing || config_.policy.start.is_auto;
     if (!must_record_data_ || IsEmptyNode(node)) return;
     if (joins && __atomic_load_n(&node.state()->serving, __ATOMIC_RELAXED) == 0) return;
+    if (joins && __atomic_load_n(&node.state()->closed, __ATOMIC_RELAXED) == KW_CLOSED_WAITING) return;
     if (config_.members.size() > 1 && __atomic_load_n(&node.state()->raft_term, __ATOMIC_RELAXED) <= 1) return;
     must_record_data_ = false;
     if (const absl::Status status = directory_->RecordData(); !status.ok())

@@ -221,6 +221,10 @@ void NodeHost::RecordVitals() {
 
 void NodeHost::FollowClosedPrefixes() {
   if (kernel_.is_partial()) return;
+  const Closure& closure = kernel_.closure();
+  deps_.vitals->SetClosureTexts(
+      {{"witness_objection", closure.is_waiting() ? witnesses_.Explain() : ""},
+       {"resume_command", closure.progress().has_value() ? closure.progress()->resume_command : ""}});
   deps_.vitals->FollowClosedPrefixes(kernel_.rules().OfKind(KW_RULE_CLOSED_PREFIX), kernel_.now_ns());
 }
 

@@ -81,6 +81,8 @@ bool OfflineRecovery::PlanNewCluster(const std::vector<std::string>& peer_urls, 
   plan_.peer_urls = self.peer_urls;
   membership.BeginAnew(identity.cluster_id, std::move(self));
   parts_.state->ClearUpkeep();
+  if (!plan_.is_whole && membership.IsActive(kFeatureOnlineRecovery))
+    parts_.state->EndSessions(/*delays_locks=*/true);
   RecordFork(ForkKind::kRecovery);
   return true;
 }
@@ -102,6 +104,11 @@ void OfflineRecovery::RecordFork(ForkKind kind) {
 
 bool OfflineRecovery::PlanExport(std::string* error) {
   if (!Load(error)) return false;
+  if (parts_.state->closure.reason() == KW_CLOSED_RESTORING) {
+    *error =
+        "this member has only a part of a restore. Start the cluster, and finish or abort that restore first";
+    return false;
+  }
   if (parts_.state->members.Configuration().voters.size() > 1) plan_.notes.emplace_back(kOthersMayHoldMore);
   return true;
 }
@@ -244,7 +251,7 @@ bool OfflineRecovery::Load(std::string* error) {
   plan_.leases = state.leases->count();
   plan_.users_roles_and_rules = state.users.users().size() + state.users.roles().size();
   for (const auto& [kind, rules] : state.rules.by_kind()) {
-    if (kind != KW_RULE_HISTORY) plan_.users_roles_and_rules += rules.size();  // Every cluster has a history.
+    if (kind != KW_RULE_HISTORY && kind != KW_RULE_RESTORE) plan_.users_roles_and_rules += rules.size();
   }
   return true;
 }

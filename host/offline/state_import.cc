@@ -117,6 +117,7 @@ bool StateImport::TakeItem(const protocol::Head& head) {
   // An adoption keeps etcd's IDs, so both releases that can meet in it must begin at the same version.
   cluster_version_ = maybe_adoption_ != nullptr ? kClusterVersionFloor : head.cluster_version;
   fork_revision_ = head.backup_revision;
+  ends_sessions_ = head.ends_sessions;
   // Beyond that there would soon be no other revision.
   constexpr int64_t kRevisionMax = int64_t{1} << 62;
   return applied_.revision >= 1 && applied_.revision <= kRevisionMax &&
@@ -146,6 +147,7 @@ bool StateImport::FoundCluster(std::string* error) {
     replay_.emplace(ComputeLeaseTtlMinSeconds(config));
   }
   members_.RaiseVersion(static_cast<uint32_t>(cluster_version_));
+  if (ends_sessions_) members_.RaiseVersion(kFeatureOnlineRecovery.cluster_version);
   applied_.cluster_version = members_.version();
   const Member* own = is_named ? members_.FindByName(config.name) : nullptr;
   if (own == nullptr) {
@@ -163,10 +165,7 @@ bool StateImport::FoundCluster(std::string* error) {
 bool StateImport::TakeItem(const protocol::Origin& origin) { return std::ranges::is_sorted(origin_.emplace(origin.ids)); }
 
 bool StateImport::TakeItem(const protocol::Lease& lease) {
-  std::string value;
-  PutVarint(&value, lease.ttl_s);
-  if (lease.remaining_s != 0) PutVarint(&value, lease.remaining_s);
-  Put(kTableLeases, lease.id, value);
+  Put(kTableLeases, lease.id, EncodeLease(lease.ttl_s, ends_sessions_ ? 0 : lease.remaining_s, ends_sessions_));
   return lease.id != 0 && lease.ttl_s <= kLeaseTtlMaxSeconds && lease.remaining_s <= lease.ttl_s;
 }
 
@@ -202,7 +201,7 @@ bool StateImport::TakeItem(const protocol::Rule& item) {
   if (rules_.Find(rule).has_value() || !rules_.Set(rule).ok()) return false;
   if (rule.kind == KW_RULE_HISTORY && ToView(rule.name) == kHistoryRuleName) {
     parent_ = DecodeHistory(ToView(rule.value));
-  } else {
+  } else if (rule.kind != KW_RULE_RESTORE) {
     PutRule(rule);
   }
   return true;
@@ -294,6 +293,12 @@ bool StateImport::Finish(std::string* error) {
       fork.voters = *origin_;
     }
     PutRule(MakeHistoryRule(EncodeHistory(ExtendHistory(parent_, fork))));
+  }
+  if (ends_sessions_) PutRule(MakeRestoreRule(restore::kLockDelayRule, std::to_string(applied_.revision)));
+  // No operator has chosen this moment for [cluster] restore_from, so later data may exist.
+  const StartPolicy& start = self_->config.policy.start;
+  if (!start.restore_incarnations.empty() && start.has_witnesses && members_.HasPassed(ReplayGate::kClusterSettings)) {
+    for (const auto& [id, member] : members_.members()) PutRule(MakeRestoreRule(NameWaitingRule(id)));
   }
   Put(kTableMembers, 0, members_.EncodeCluster());
   for (const auto& [id, member] : members_.members()) Put(kTableMembers, id, EncodeMember(member));

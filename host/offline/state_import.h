@@ -92,7 +92,7 @@ class StateImport {
   std::optional<ImportedIndex> index_;  // It exists from the head on.
   std::string refusal_;               // Why an item that is well-formed was refused.
   uint64_t store_bytes_ = 0;
-  bool is_done_ = false;
+  bool ends_sessions_ = false, is_done_ = false;
 };
 
 }  // namespace keyway::core

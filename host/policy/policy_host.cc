@@ -6,6 +6,7 @@
 #include "host/policy/browse.h"
 #include "host/policy/copy_guard.h"
 #include "host/policy/quota_usage.h"
+#include "host/policy/restore_requests.h"
 
 namespace keyway::core {
 namespace {
@@ -24,10 +25,12 @@ bool IsUnchangedPassword(const KernelView& kernel, const Answer& answer) {
 
 PolicyHost::PolicyHost(const Kernel& kernel, SettingsHost* maybe_settings)
     : kernel_(kernel),
+      witnesses_(kernel),
       auto_compaction_(kernel),
       autopilot_(kernel),
       rules_(kernel, maybe_settings),
-      space_guard_(kernel) {}
+      space_guard_(kernel),
+      lock_delay_(kernel) {}
 
 bool PolicyHost::WasHeldUp() {
   const uint64_t before_ms = std::exchange(tick_time_ms_, kernel_.now_ms());
@@ -41,10 +44,13 @@ void PolicyHost::OnTick() {
   autopilot_.Tick(WasHeldUp());
   rules_.Tick();
   space_guard_.Tick();
+  witnesses_.Tick();
+  lock_delay_.Tick();
 }
 
 void PolicyHost::CheckProposal(Answer* answer) {
   GuardMigrationCopy(kernel_, answer);
+  if (*answer) lock_delay_.CheckWrite(answer);
   if (*answer) space_guard_.CheckWrite(answer);
   if (*answer && IsUnchangedPassword(kernel_, *answer)) answer->Ok(answer->NewReply());
 }
@@ -61,6 +67,9 @@ std::shared_ptr<ReadTask> PolicyHost::BeginRead(Answer* answer) {
       return BeginBrowse(std::move(*answer), kernel_);
     case KW_REQ_QUOTA_USAGE:
       return BeginQuotaUsage(std::move(*answer), kernel_);
+    case KW_REQ_RESTORE:
+      AnswerRestoreQuery(std::move(*answer), kernel_, &witnesses_);
+      return nullptr;
     case KW_REQ_RULE_LIST:
       rules_.ListRules(std::move(*answer));
       return nullptr;

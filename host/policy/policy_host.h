@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// PolicyHost is the deterministic part of the host: autopilot, automatic compaction, the space guard, rules and
-// browsing. It uses no clock, thread or plugin, so the simulator runs it too. It belongs to the core thread.
+// PolicyHost is the deterministic part of the host: autopilot, automatic compaction, the space guard, rules,
+// witnesses, the lock delay and browsing. It uses no clock, thread or plugin, so the simulator runs it too. It belongs to the core thread.
 #pragma once
 
 #include <cstdint>
@@ -9,9 +9,11 @@
 
 #include "host/policy/auto_compaction.h"
 #include "host/policy/autopilot.h"
+#include "host/policy/lock_delay.h"
 #include "host/policy/rule_requests.h"
 #include "host/policy/settings_host.h"
 #include "host/policy/space_guard.h"
+#include "host/policy/witnesses.h"
 #include "kernel/api/kernel.h"
 #include "kernel/base/host.h"
 
@@ -36,6 +38,7 @@ class PolicyHost : public Host {
   virtual bool IsStarvedOfCpu() { return false; }
 
   Kernel kernel_;
+  Witnesses witnesses_;
 
  private:
   bool WasHeldUp();
@@ -45,6 +48,7 @@ class PolicyHost : public Host {
   Autopilot autopilot_;
   RuleRequests rules_;
   SpaceGuard space_guard_;
+  LockDelay lock_delay_;
 };
 
 }  // namespace keyway::core

@@ -77,7 +77,10 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.slow_request_ms = config.slow_request_ms;
   for (const PluginSection& section : config.plugins) {
     if (section.kind == "storage") core.store_name = section.plugin;
+    if (section.kind == "backup" && section.plugin == "backup") core.policy.start.has_backup_witness = true;
   }
+  core.policy.start.has_witnesses =
+      core.policy.start.has_backup_witness || (start.is_auto && !core.policy.start.standby_peer_urls.empty());
   core.random_seed = RandomSeed();
   for (uint64_t& seed : core.token_key_seed) seed = RandomSeed();
   return core;

@@ -39,7 +39,9 @@ void Readiness::Poll(core::MemberHandle* node) {
     extend_at_ns_ = clock_->MonoNs() + kExtendEveryNs;
   }
   const kw_node_state& state = *node->state();
-  if (!is_ready_ && __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0) {
+  const bool is_serving = __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0;
+  const bool is_closed = is_serving && __atomic_load_n(&state.closed, __ATOMIC_RELAXED) != KW_CLOSED_NONE;
+  if (!is_ready_ && is_serving && !is_closed) {
     is_ready_ = has_notified_ = true;
     TellServiceManager("READY=1\nSTATUS=serves clients");
     // Start scripts wait for these two lines of etcd.
@@ -52,16 +54,16 @@ void Readiness::Poll(core::MemberHandle* node) {
   if (silent_.Look(node, clock_->MonoNs())) ReportSilentMembers(silent_.names());
   const bool may_fail = CheckForcedStart(*node);
   if (has_notified_) return;
-  // A damaged or fenced member waits for an operator, and one without a leader for the other members.
-  const bool needs_operator = __atomic_load_n(&state.corrupt, __ATOMIC_RELAXED) != 0 ||
+  // A damaged, fenced or closed member waits for an operator, and one without a leader for the other members.
+  const bool needs_operator = is_closed || __atomic_load_n(&state.corrupt, __ATOMIC_RELAXED) != 0 ||
                               __atomic_load_n(&state.impairment, __ATOMIC_RELAXED) == KW_IMPAIRED_FENCED;
   if (!needs_operator && __atomic_load_n(&state.leader_id, __ATOMIC_RELAXED) != 0)
     return ExtendStart(clock_->MonoNs());
   if (may_fail || clock_->MonoNs() <= notify_at_ns_) return;
   has_notified_ = true;
-  TellServiceManager("READY=1\n" + (needs_operator
-                                        ? "STATUS=not ready: damaged or fenced; run `keywayctl doctor`"
-                                        : WaitingStatus(silent_.names())));
+  TellServiceManager("READY=1\n" +
+                     (needs_operator ? "STATUS=not ready: damaged, fenced or closed; run `keywayctl doctor`"
+                                     : WaitingStatus(silent_.names())));
 }
 
 void Readiness::ExtendStart(uint64_t now_ns) {

@@ -222,6 +222,7 @@ Vitals::Suspects Vitals::ListSuspects() const {
   Suspects suspects = {{"failed_client", NameClient(&Second::failed_client)},
                        {"refused_client", NameClient(&Second::refused_client)},
                        {"over_quota_client", NameClient(&Second::over_quota_client)}};
+  suspects.insert(closure_texts_.begin(), closure_texts_.end());
   const std::lock_guard lock(mutex_);
   if (const std::vector<std::string> rules = ListBlockingRules(); !rules.empty())
     suspects["blocking_rule"] = rules.front();

@@ -74,7 +74,9 @@ class Vitals {
   // [any] Takes the values of the limits by name. Earlier refusals and delays no longer count after a change.
   void SetLimits(const std::map<std::string, std::string>& rules);
 
-  // Returns those of "failed_client", "refused_client", "over_quota_client" and "blocking_rule" that exist, as
+  // Takes "witness_objection" and "resume_command", each of which may be empty.
+  void SetClosureTexts(Suspects texts) { closure_texts_ = std::move(texts); }
+  // Returns those of these two, "failed_client", "refused_client", "over_quota_client" and "blocking_rule" that exist, as
   // printable text.
   [[nodiscard]] Suspects ListSuspects() const;
   [[nodiscard]] const ClosedPrefixClients& closed_prefix_clients() const { return closed_prefix_clients_; }
@@ -148,6 +150,7 @@ class Vitals {
   uint64_t unsynced_index_ = 0, unsynced_ticks_ = 0, outage_ticks_ = 0;
   uint64_t probe_delay_ns_ = 0;  // The time by which late ticks have put off the next read probe.
   bool has_served_ = false;
+  Suspects closure_texts_;
   ClosedPrefixClients closed_prefix_clients_;
 
   mutable std::mutex mutex_;  // Guards what follows.

@@ -178,7 +178,9 @@ void ReportNoLeader(const Survey& survey, size_t answering, size_t voters, Diagn
     // The finding about a silent member quotes the errors for that member.
     if (each.answers() || each.answers_peers) errors += QuoteDialErrors(survey.members, each);
   }
-  std::string advice = errors + "Start members until a majority runs. If they are permanently lost, see ";
+  std::string advice = errors +
+                       "Start members until a majority runs. If they are permanently lost, run `keywayctl "
+                       "cluster recover`. See ";
   if (2 * answering > voters) {
     advice = errors.empty()
                  ? "If this persists, the members cannot reach each other. Check that each listens at "

@@ -33,6 +33,9 @@ constexpr CauseSet kSlowService =
     kUnsteadyService | MakeCauseSet(Cause::kMemberLagging, Cause::kReadsFailing, Cause::kRequestsFailing);
 constexpr CauseSet kNoService = kSlowService | MakeCauseSet(Cause::kMemberCutOff, Cause::kPeerLinkDown);
 constexpr CauseSet kNoBackup = MakeCauseSet(Cause::kBackupFailing, Cause::kBackupStale);
+constexpr CauseSet kClosedService =
+    kNoBackup | MakeCauseSet(Cause::kRequestsFailing, Cause::kRequestsSlow, Cause::kBackupUnattended,
+                             Cause::kStoreNearQuota);
 constexpr CauseSet kLateReport = MakeCauseSet(Cause::kNotChecked);
 constexpr CauseSet kSlowMachine = MakeCauseSet(Cause::kDiskSlow, Cause::kThreadSaturated);
 
@@ -47,6 +50,8 @@ constexpr Consequences kConsequences[] = {
     {Cause::kNoQuorum, Reach::kCluster,
      kNoService | kNoBackup |
          MakeCauseSet(Cause::kLearnerNotPromoted, Cause::kBackupUnattended, Cause::kNotChecked)},
+    {Cause::kRestoreUnfinished, Reach::kCluster, kClosedService | MakeCauseSet(Cause::kNewClusterWaiting)},
+    {Cause::kNewClusterWaiting, Reach::kCluster, kClosedService},
     {Cause::kClusterBeganEmpty, Reach::kCluster, MakeCauseSet(Cause::kBackupAmbiguous)},
     {Cause::kMemberDamaged, Reach::kSubject, kNoService},
     {Cause::kMemberDamaged, Reach::kCluster, kNoBackup | MakeCauseSet(Cause::kRequestsFailing)},

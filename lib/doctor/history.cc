@@ -74,8 +74,8 @@ bool CheckLeaders(const Survey& survey, Diagnosis* diagnosis) {
     by_leader[status.leader()].push_back(endpoint);
     const HistoryRecord history = DecodeHistory(status.history());
     if (history.empty() || history.back().is_provisional()) continue;
-    origins[status.leader()] = " in history " + HexId(history.back().id) + " (" +
-                               std::string(NameForkKind(history.back().kind)) + ")";
+    origins[status.leader()] =
+        " in history " + HexId(history.back().id) + " (" + std::string(NameFork(history.back())) + ")";
   }
   if (by_leader.size() < 2) return false;
   std::vector<std::string> sides;
@@ -135,6 +135,42 @@ void CheckEndpoints(const Survey& survey, Diagnosis* diagnosis) {
   }
 }
 
+// Only an administrator's survey has the suspects.
+void CheckClosure(const Survey& survey, Diagnosis* diagnosis) {
+  const auto find_closed = [&survey](const char* reason) {
+    // A member that lags may still show a closure that has ended.
+    return std::ranges::find_if(survey.members, [reason](const MemberView& one) {
+      return one.Count("keyway_cluster_closed", {"reason", reason}) > 0 &&
+             one.status.leader() == one.member.id();
+    });
+  };
+  const auto find_suspect = [](const MemberView& member, const char* key, const char* fallback) {
+    const std::string text = member.FindSuspect(key);
+    return text.empty() ? fallback : text;
+  };
+  const auto restoring = find_closed("restore");
+  const auto waiting = find_closed("waiting");
+  for (const auto& member : {restoring, waiting}) {
+    if (member == survey.members.end() ||
+        (member == waiting && member->FindSuspect("resume_command").empty()))
+      continue;
+    diagnosis->Add(Cause::kRestoreUnfinished, "cluster",
+                   "refuses clients, because a restore has not finished",
+                   "Unless that command is still running, finish the restore with `" +
+                       find_suspect(*member, "resume_command", "keywayctl restore SOURCE") +
+                       "`, or return to the state before it with `keywayctl restore --abort`");
+  }
+  if (waiting == survey.members.end()) return;
+  diagnosis->Add(
+      Cause::kNewClusterWaiting, "cluster",
+      "is new, and refuses clients because earlier data may exist: " +
+          find_suspect(*waiting, "witness_objection", "see new_cluster_waiting in the members' logs"),
+      std::string(
+          "To bring the data back, run `keywayctl restore SOURCE`. To begin without it, run `keywayctl "
+          "restore --start-empty`. See ") +
+          kRecoveryPage);
+}
+
 }  // namespace
 
 void CheckHistory(const Survey& survey, Diagnosis* diagnosis) {
@@ -142,6 +178,7 @@ void CheckHistory(const Survey& survey, Diagnosis* diagnosis) {
   for (const auto check : {CheckClusterIds, CheckSharedIds, CheckEpochs, CheckLeaders, CheckConflicts}) {
     if (check(survey, diagnosis)) break;
   }
+  CheckClosure(survey, diagnosis);
   CheckEndpoints(survey, diagnosis);
 }
 

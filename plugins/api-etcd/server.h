@@ -88,8 +88,9 @@ struct Server {
   bool redirects_clients() const { return options.redirects_clients() || impairment() == KW_IMPAIRED_FENCED; }
   // Returns the result of gRPC's health service.
   bool is_healthy() const {
-    return is_serving() && (impairment() == KW_IMPAIRED_NONE || !redirects_clients());
+    return is_serving() && !is_closed() && (impairment() == KW_IMPAIRED_NONE || !redirects_clients());
   }
+  bool is_closed() const { return __atomic_load_n(&state->closed, __ATOMIC_RELAXED) != KW_CLOSED_NONE; }
   bool is_loading() const { return __atomic_load_n(&state->loading, __ATOMIC_ACQUIRE) != 0; }
   bool is_safe_to_stop() const { return __atomic_load_n(&state->safe_to_stop, __ATOMIC_RELAXED) != 0; }
   bool is_corrupt() const { return __atomic_load_n(&state->corrupt, __ATOMIC_RELAXED) != 0; }

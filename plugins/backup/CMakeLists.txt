@@ -3,7 +3,7 @@ find_package(nlohmann_json REQUIRED)
 
 keyway_plugin(NAME backup SOURCES plugin.cc destination.cc continuous/chain_index.cc continuous/context.cc continuous/fork_watch.cc
   continuous/full_backup.cc continuous/hold_keeper.cc continuous/lag_meter.cc continuous/read_back.cc continuous/retention.cc
-  continuous/state_table.cc continuous/step_reader.cc continuous/upkeep.cc continuous/uploader.cc
+  continuous/state_table.cc continuous/step_reader.cc continuous/upkeep.cc continuous/uploader.cc continuous/witness.cc
   LIBS keyway_backup keyway_release nlohmann_json::nlohmann_json)
 target_include_directories(backup_objects PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 

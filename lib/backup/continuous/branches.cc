@@ -18,7 +18,7 @@ std::set<uint64_t> ListAncestry(Tree tree, const Branch& branch) {
     const auto found = std::ranges::find(tree, id, &Branch::history);
     id = found == tree.end() ? 0 : (*found)->parent;
   }
-  for (const Fork& fork : branch.record) ids.insert(fork.id);
+  for (const Fork& fork : branch.record) ids.insert({fork.id, fork.restored_id});
   ids.erase(0);
   return ids;
 }
@@ -48,7 +48,7 @@ const Branch* FindStartWithout(Tree tree, const Branch& own, const Branch& other
       start != nullptr && other.last.revision > 1 && other.first.time_ms < start->first.time_ms;
   if (follows_other) return start;
   // A restore brings data from elsewhere, unless it has restored a start beside `other`.
-  return std::ranges::count(own.record, ForkKind::kRestore, &Fork::kind) == 0 ? &own : nullptr;
+  return std::ranges::none_of(own.record, &Fork::is_restore) ? &own : nullptr;
 }
 
 bool ReplacesBranch(Tree tree, const Branch& own, const Branch& other) {

@@ -110,6 +110,11 @@ class BackupFile {
   // Returns whether any key exists at the end. It reads all records only if the last page has no such key.
   bool HasLiveKey() const;
 
+  // Returns whether bytes that a visitor has received lie in the mapping, and so live as long as this object.
+  bool IsMapped(std::string_view bytes) const {
+    return std::less_equal()(bytes_.data(), bytes.data()) && std::less()(bytes.data(), bytes_.data() + bytes_.size());
+  }
+
   // Of a bucket; nothing if it is not there. Check read_error() afterwards.
   void Visit(std::string_view bucket,
              const std::function<void(std::string_view, std::string_view)>& visit) const;

@@ -2,23 +2,34 @@
 #include "backup/read/backup_keys.h"
 
 #include <algorithm>
-#include <string_view>
+#include <deque>
 #include <utility>
-#include <vector>
 
-#include "backup/read/backup_search.h"
 #include "backup/read/record_spool.h"
 
 namespace keyway {
 
 struct BackupKeys::State {
+  // A record stays where it is if its file is mapped in clear text. Any other is copied to the spool.
+  struct Entry {
+    std::string_view key, mapped_record;
+    uint64_t spool_offset = 0;
+  };
+
+  bool Read(const Entry& entry, mvccpb::KeyValue* out) {
+    BackupRecord record = {.value = entry.mapped_record};
+    if (uint64_t offset = entry.spool_offset; record.value.empty()) error = spool.Read(&offset, &record);
+    if (error.empty() && !out->ParseFromArray(record.value.data(), static_cast<int>(record.value.size())))
+      error = "the backup has an invalid record";
+    return error.empty();
+  }
+
+  FoundBackup found;
   RecordSpool spool;
-  // Each key, and the offset of its record in the spool.
-  std::vector<std::pair<std::string, uint64_t>> offsets;
+  std::deque<std::string> spooled_keys;
+  std::vector<Entry> entries;  // In key order.
   size_t next = 0;
-  int64_t revision = 0;
-  uint64_t cluster_id = 0, history = 0;
-  bool is_encrypted = false;
+  uint64_t history = 0;
   std::string error;
 };
 
@@ -26,18 +37,17 @@ BackupKeys::BackupKeys() : state_(std::make_unique<State>()) {}
 BackupKeys::~BackupKeys() = default;
 
 absl::Status BackupKeys::Open(const Query& query) {
-  FoundBackup found;
-  absl::Status status = FindBackup(
-      {query.from}, query.target,
-      {.s3_endpoint = query.s3_endpoint, .on_progress = query.on_progress, .counts_keys = true}, &found);
-  if (status.ok()) status = ToStatus(state_->spool.Open(""));
+  FoundBackup& found = state_->found;
+  absl::Status status = FindBackup(query.sources, query.target,
+                                   {.checksum = query.checksum,
+                                    .s3_endpoint = query.s3_endpoint,
+                                    .on_progress = query.on_progress,
+                                    .counts_keys = true},
+                                   &found);
   if (!status.ok()) return status;
   query.on_progress("", 0, 0);
   found.PrintNotes();
   query.on_progress("selecting the keys", 0, 0);
-  state_->revision = found.state->revision();
-  state_->cluster_id = found.GetCluster();
-  state_->is_encrypted = found.state->is_encrypted();
   for (const BackupHistory& branch : found.folder.histories) {
     if (branch.id == found.GetHistory()) state_->history = branch.history;
   }
@@ -48,30 +58,37 @@ absl::Status BackupKeys::Open(const Query& query) {
     const bool is_in_range = query.range_end.empty()
                                  ? record.key == query.key
                                  : record.key >= query.key && (has_no_end || record.key < query.range_end);
-    if (is_in_range && keys.IsCurrent(record))
-      state_->offsets.emplace_back(record.key, state_->spool.Append(record));
+    if (!is_in_range || !state_->error.empty() || !keys.IsCurrent(record)) return;
+    if (found.state->IsMapped(record)) return state_->entries.push_back({record.key, record.value});
+    if (state_->spooled_keys.empty()) state_->error = state_->spool.Open("");
+    if (!state_->error.empty()) return;
+    state_->entries.push_back(
+        {state_->spooled_keys.emplace_back(record.key), {}, state_->spool.Append(record)});
   };
-  status = found.state->ReadRecords(0, state_->revision, add);
-  std::ranges::sort(state_->offsets);
-  return status.ok() ? ToStatus(state_->spool.Finish()) : status;
+  status = found.state->ReadRecords(0, revision(), add);
+  std::ranges::sort(state_->entries, {}, &State::Entry::key);
+  if (state_->error.empty() && !state_->spooled_keys.empty()) state_->error = state_->spool.Finish();
+  return status.ok() ? ToStatus(state_->error) : status;
 }
 
-int64_t BackupKeys::revision() const { return state_->revision; }
-uint64_t BackupKeys::cluster_id() const { return state_->cluster_id; }
+int64_t BackupKeys::revision() const { return state_->found.state->revision(); }
+uint64_t BackupKeys::cluster_id() const { return state_->found.GetCluster(); }
 uint64_t BackupKeys::history() const { return state_->history; }
-bool BackupKeys::is_encrypted() const { return state_->is_encrypted; }
+bool BackupKeys::is_encrypted() const { return state_->found.state->is_encrypted(); }
+const FoundBackup& BackupKeys::found() const { return state_->found; }
 const std::string& BackupKeys::error() const { return state_->error; }
 
 bool BackupKeys::ReadNext(mvccpb::KeyValue* out) {
-  if (!state_->error.empty() || state_->next == state_->offsets.size()) return false;
-  uint64_t offset = state_->offsets[state_->next++].second;
-  BackupRecord record;
-  state_->error = state_->spool.Read(&offset, &record);
-  if (state_->error.empty() &&
-      !out->ParseFromArray(record.value.data(), static_cast<int>(record.value.size()))) {
-    state_->error = "the backup has an invalid record at revision " + std::to_string(record.revision);
-  }
-  return state_->error.empty();
+  return state_->error.empty() && state_->next != state_->entries.size() &&
+         state_->Read(state_->entries[state_->next++], out);
+}
+
+void BackupKeys::Restart() { state_->next = 0; }
+
+bool BackupKeys::Find(std::string_view key, mvccpb::KeyValue* out) {
+  const auto entry = std::ranges::lower_bound(state_->entries, key, {}, &State::Entry::key);
+  return state_->error.empty() && entry != state_->entries.end() && entry->key == key &&
+         state_->Read(*entry, out);
 }
 
 }  // namespace keyway

@@ -4,8 +4,10 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <string_view>
+#include <vector>
 
-#include "backup/read/chain_choice.h"
+#include "backup/read/backup_search.h"
 #include "etcd/kv.pb.h"
 
 namespace keyway {
@@ -15,10 +17,11 @@ namespace keyway {
 class BackupKeys {
  public:
   struct Query {
-    std::string from;  // A folder, s3://BUCKET/FOLDER, or one full backup.
+    std::vector<std::string> sources;  // See FindBackup().
     std::string s3_endpoint;
     std::string key, range_end;  // As in a RangeRequest.
     RestoreTarget target;
+    BackupFile::Checksum checksum = BackupFile::Checksum::kNeeded;
     ProgressCallback on_progress = [](std::string_view, uint64_t, uint64_t) {};  // It follows Open().
   };
 
@@ -34,9 +37,15 @@ class BackupKeys {
   // The history of the backups, or 0 for a single file.
   uint64_t history() const;
   bool is_encrypted() const;
+  // The rest of the state, such as its users.
+  const FoundBackup& found() const;
 
   // Sets `out` to the next key in ascending order. Returns false at the end, or after a failure that error() describes.
   bool ReadNext(mvccpb::KeyValue* out);
+  // Makes ReadNext() begin again.
+  void Restart();
+  // Returns false if the key does not exist, or after a failure.
+  bool Find(std::string_view key, mvccpb::KeyValue* out);
   const std::string& error() const;
 
  private:

@@ -266,6 +266,10 @@ std::string BackupState::ComputeId() const {
   return digest.End();
 }
 
+bool BackupState::IsMapped(const BackupRecord& record) const {
+  return std::ranges::any_of(files_, [&record](const auto& file) { return file->IsMapped(record.value); });
+}
+
 uint64_t BackupState::CountFileBytes() const {
   uint64_t bytes = 0;
   for (const auto& file : files_) bytes += file->summary().record_bytes;

@@ -47,6 +47,8 @@ class BackupState final : private continuous::StepVisitor {
   [[nodiscard]] const LiveKeys& GetKeys() const;
   // Returns whether the record is the current version of its key. The key must be under BackupOptions::needed_prefixes.
   [[nodiscard]] bool IsCurrent(const BackupRecord& record) const { return keys_.IsCurrent(record); }
+  // Returns whether a record from ReadRecords() stays valid as long as this object.
+  [[nodiscard]] bool IsMapped(const BackupRecord& record) const;
   // Two restores with the same ID and revision have the same data.
   [[nodiscard]] std::string ComputeId() const;
   // Returns the size of the records in the full and incremental backups.

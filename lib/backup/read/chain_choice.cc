@@ -126,6 +126,8 @@ class ChainChooser {
   // not believed if the members suggest that `later` ran beside it.
   bool MayHaveRunBeside(const BackupHistory& later, BackupHistory* earlier) {
     const ForkKind kind = later.record.empty() ? ForkKind::kUnknown : later.record.back().kind;
+    if (later.parent == earlier->history && !later.record.empty() && later.record.back().continues_log())
+      return false;
     // A cluster with only manual backups never shows that it has outlived a drill.
     const bool is_related = later.cluster != 0 && AreRelated(tree_, later, *earlier);
     const bool is_forced_alone = IsForcedAlone(later) && later.cluster == earlier->cluster;

@@ -47,8 +47,9 @@ std::string DescribeOrigin(const BackupFolder& folder, const BackupHistory& hist
                                      : "began empty beside earlier data";
   }
   const ForkKind kind = history.record.empty() ? ForkKind::kUnknown : history.record.back().kind;
-  const std::string start =
-      kind == ForkKind::kUnknown ? "" : absl::StrCat("started by ", std::string(NameForkKind(kind)));
+  const std::string start = kind == ForkKind::kUnknown
+                                ? ""
+                                : absl::StrCat("started by ", std::string(NameFork(history.record.back())));
   if (history.parent == 0) return start;
   return absl::StrCat(start.empty() ? "forked" : start, " from ", doctor::HexId(history.parent),
                       " at revision ", history.fork_revision);
@@ -217,7 +218,7 @@ bool MayHaveBegunEmptyAfter(const BackupFolder& folder, const BackupHistory& his
                             const BackupHistory& earlier) {
   const HistoryRecord& record = history.record;
   const bool is_origin_known = (!record.empty() && record.front().kind == ForkKind::kBootstrap) ||
-                               std::ranges::count(record, ForkKind::kRestore, &Fork::kind) != 0;
+                               std::ranges::any_of(record, &Fork::is_restore);
   return !is_origin_known && IsEarlierStranger(folder, history, earlier) && !FollowsByJump(history, earlier);
 }
 

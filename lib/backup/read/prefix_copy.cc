@@ -251,7 +251,7 @@ class PrefixCopyPlanner {
       if (kind == KW_RULE_HISTORY) {
         for (const Fork& fork : DecodeHistory(value)) copy_.source_ids.insert(fork.id);
       }
-      if (kind == KW_RULE_HISTORY || kind == KW_RULE_FAILOVER) return;
+      if (kind == KW_RULE_HISTORY || kind == KW_RULE_FAILOVER || kind == KW_RULE_RESTORE) return;
       copy_.rules.push_back({kind, std::string(name), std::string(value), IsRuleKept(kind, name)});
       if (kind != KW_RULE_CLOSED_PREFIX || !copy_.rules.back().is_kept) return;
       copy_.warnings.push_back(

@@ -67,6 +67,7 @@ struct Call final : Posted {
     kw_times_request times;
     kw_failover_request failover;
     kw_close_request close;
+    kw_restore_request restore;
   };
   kw_op op = {};  // the operation of a plain put or delete
   Buffer input;   // what the request's slices point into

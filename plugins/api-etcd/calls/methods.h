@@ -58,6 +58,7 @@ enum RpcTraits {
   RPC(ClosePrefix, "keywaypb.Prefixes", "/v3/keyway/prefixes/close", kUnary, 0, kSmall)                    \
   RPC(ReopenPrefix, "keywaypb.Prefixes", "/v3/keyway/prefixes/reopen", kUnary, 0, kSmall)                  \
   RPC(PurgePrefix, "keywaypb.Prefixes", "/v3/keyway/prefixes/purge", kUnary, 0, kSmall)                    \
+  RPC(RestoreStep, "keywaypb.Restore", "/v3/keyway/restore", kUnary, 0, kSmall)                            \
   RPC(DemoteMember, "keywaypb.Sites", "/v3/keyway/sites/demote", kUnary, kProposed, kSmall)                \
   RPC(Top, "keywaypb.Limits", "/v3/keyway/top", kUnary, kOnLearner, kOneKey)                               \
   RPC(ListLimits, "keywaypb.Limits", "/v3/keyway/limits/list", kUnary, kOnLearner, kOneKey)                \

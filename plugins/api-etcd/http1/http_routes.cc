@@ -493,6 +493,8 @@ void HttpQuery::OnCallDone(Call* call) {
       call->request.kind == KW_REQ_RANGE && (call->request.flags & KW_REQ_SERIALIZABLE) == 0;
   if (status.code == KW_OK && is_linearizable && is_impaired)
     status = {KW_UNAVAILABLE, "etcdserver: member is impaired: see member_impaired in its log"};
+  if (status.code == KW_OK && is_linearizable && io_->server().is_closed())
+    status = {KW_UNAVAILABLE, "etcdserver: server stopped: the cluster is closed: run keywayctl doctor"};
   if (kind_ == Kind::kHealth) {
     if (status.code == KW_OK && IsHeldBackByStart()) status = {KW_UNAVAILABLE, kStillStarting};
     FinishHealth(status.code == KW_OK ? "" : "RANGE ERROR:" + status.text);

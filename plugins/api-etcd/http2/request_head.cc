@@ -7,6 +7,7 @@
 #include "http2/header_values.h"
 #include "keyway/closed_prefix.h"
 #include "keyway/migration.h"
+#include "keyway/restore.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -62,6 +63,7 @@ constexpr KnownName kNames[] = {
     {"client-api-version", Says::kClientVersion},
     {"grpcgateway-accept", Says::kGateway},
     {migration::kHeader, Says::kMigration},
+    {restore::kHeader, Says::kRestore},
     {kAcceptClosedHeader, Says::kAcceptClosed},
     {"traceparent", Says::kTrace},
 };
@@ -161,6 +163,9 @@ void RequestHead::Read(const HeadField& field) {
       break;
     case Says::kGateway:
       is_of_gateway_ = true;
+      break;
+    case Says::kRestore:
+      is_of_restore_ = true;
       break;
     case Says::kMigration:
       is_of_migration_ = true;

@@ -35,6 +35,7 @@ struct HeadField {
     kClientVersion,
     kGateway,
     kMigration,
+    kRestore,
     kAcceptClosed,
     kTrace,
     kBinary,
@@ -89,6 +90,7 @@ class RequestHead {
   bool is_post() const { return is_post_; }
   bool wants_leader() const { return wants_leader_; }
   bool is_of_gateway() const { return is_of_gateway_; }  // A certificate is the gateway's, not the client's.
+  bool is_of_restore() const { return is_of_restore_; }
   bool is_of_migration() const { return is_of_migration_; }
   bool accepts_closed() const { return accepts_closed_; }
   bool is_from_own_page() const { return is_from_own_page_; }
@@ -118,6 +120,7 @@ class RequestHead {
   bool wants_leader_ = false;
   bool is_of_gateway_ = false;
   bool is_of_migration_ = false;
+  bool is_of_restore_ = false;
   bool accepts_closed_ = false;
   bool is_from_own_page_ = false;
   bool has_client_version_ = false;

@@ -611,6 +611,7 @@ void Stream::Submit(Call* call) {
   if (caller.trace_bytes != 0) keep(&caller.address.ptr, caller.address.len + caller.trace_bytes);
   if (is_redirectable()) call->request.flags |= KW_REQ_REDIRECTABLE;
   if (head_.is_of_migration()) call->request.flags |= KW_REQ_MIGRATION;
+  if (head_.is_of_restore()) call->request.flags |= KW_REQ_RESTORING;
   if (head_.accepts_closed()) call->request.flags |= KW_REQ_ACCEPTS_CLOSED;
   latency_.is_known_to_host = true;
   call->account->Submit(call);

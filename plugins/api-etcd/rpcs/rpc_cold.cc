@@ -19,6 +19,7 @@
 #include "rpcs/rpc_prefixes.h"
 #include "rpcs/rpc_quotas.h"
 #include "rpcs/rpc_records.h"
+#include "rpcs/rpc_restore.h"
 #include "rpcs/rpc_settings.h"
 #include "rpcs/rpc_sites.h"
 #include "rpcs/rpc_times.h"

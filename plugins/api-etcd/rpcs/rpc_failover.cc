@@ -126,6 +126,10 @@ class FailoverHandler final : public StreamHandler, public CallOwner, public Ide
     kw_failover_request* const request = call->Init(&call->failover, KW_REQ_FAILOVER, stream_->deadline_ns());
     request->action = static_cast<uint64_t>(request_.action());
     request->revision = request_.revision();
+    request->voter_count = static_cast<size_t>(request_.voters_size());
+    auto* const voters = call->arena.Array<uint64_t>(request->voter_count);
+    std::ranges::copy(request_.voters(), voters);
+    request->voters = voters;
     return call;
   }
 

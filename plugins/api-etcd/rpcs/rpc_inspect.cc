@@ -28,8 +28,8 @@ using ReportJson = doctor::Json;
 constexpr std::string_view kReportedMetrics =
     "grpc_server_handl etcd_disk_wal_fsync_duration_seconds etcd_debugging_mvcc_ keyway_backup_ keyway_disk_ "
     "keyway_admission_ keyway_site_ etcd_network_active_peers keyway_log_fsync_ "
-    "keyway_restart_ keyway_start_info keyway_peer_probe_ keyway_peer_dial_ keyway_cluster_version "
-    "keyway_impaired keyway_cluster_conflict keyway_uptime_ keyway_read_probe_ keyway_recent_ "
+    "keyway_restart_ keyway_start_info keyway_peer_probe_ keyway_peer_dial_ keyway_cluster_ "
+    "keyway_impaired keyway_uptime_ keyway_read_probe_ keyway_recent_ "
     "keyway_client_ keyway_audit_failing keyway_auth_last_failure_ keyway_policy_failed_total "
     "keyway_memory_ keyway_tls_ keyway_is_read_replica keyway_auth_enabled keyway_prefix_quota_used_ratio "
     "keyway_snapshot_ etcd_server_snapshot_apply_in_progress_total keyway_scrub_stalled "
@@ -48,6 +48,7 @@ constexpr std::pair<std::string_view, const char*> kFiguresByMetric[] = {
     {"keyway_backup_unsaved_seconds", "backup_unsaved_s"},
     {"keyway_backup_unsaved_revisions", "backup_unsaved_revisions"},
     {"keyway_backup_saved_revision", "backup_saved_revision"},
+    {"keyway_backup_saved_index", "backup_saved_index"},
     {"keyway_backup_last_gap_timestamp_seconds", "backup_gap_s"},
 };
 

@@ -63,6 +63,9 @@ Metrics::Metrics(const kw_host* host, bool is_continuous)
             "Age of the oldest change that the continuous backup lacks. 0 on the followers of an uploader.");
   unsaved_revisions = Gauge(host, "keyway_backup_unsaved_revisions",
                             "Revisions that the continuous backup lacks. 0 on the followers of an uploader.");
+  saved_index = Gauge(
+      host, "keyway_backup_saved_index",
+      "Raft index up to which this member has uploaded all changes, including those of users and settings.");
   held_from = Gauge(host, "keyway_backup_held_from_revision",
                     "Oldest revision whose records the continuous backup still needs. 0 if it needs none.");
 }
@@ -72,8 +75,13 @@ bool Context::Wait(int wait_ms) const {
   return ::poll(&readable, 1, wait_ms) <= 0;
 }
 
+bool Context::AreKeysHidden() const {
+  const uint64_t reason = Load(node->closed);
+  return reason != KW_CLOSED_NONE && reason != KW_CLOSED_FROZEN;
+}
+
 bool Context::IsUploader() const {
-  if (Load(node->serving) == 0) return false;
+  if (Load(node->serving) == 0 || AreKeysHidden()) return false;
   if (!options().is_on_all) return Load(node->leader_id) == Load(node->member_id);
   return Load(node->is_learner) == 0 ||
          Load(node->is_read_replica) != 0;  // Other learners cannot confirm a read.

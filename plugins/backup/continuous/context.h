@@ -44,7 +44,8 @@ struct Metrics {
   Gauge last_success, last_failure, last_gap, last_verified, last_bytes, saved_revision;
   Gauge full_failures, chain_unusable, unattended, destination_differs, undeletable_chains;
   Gauge other_histories, began_empty, listing_failed;
-  Gauge uploader, unsaved_seconds, unsaved_revisions, held_from;  // A schedule does not publish these.
+  Gauge uploader, unsaved_seconds, unsaved_revisions, saved_index,
+      held_from;  // A schedule does not publish these.
 };
 
 // What the threads of the plugin share. It does not change, so any thread may use it.
@@ -72,6 +73,8 @@ struct Context {
   // Returns false, at once, if the plugin is stopping.
   [[nodiscard]] bool Wait(int wait_ms) const;
 
+  // Returns whether the cluster is being restored, or is new and not known to be the first. Nothing is then uploaded or deleted.
+  [[nodiscard]] bool AreKeysHidden() const;
   // Returns whether this member should upload now.
   [[nodiscard]] bool IsUploader() const;
   // Returns whether this member continues and deletes the chains that `member` has begun.

@@ -63,6 +63,7 @@ void LagMeter::Publish() const {
       if_uploader(unsaved_.empty() ? 0 : (now_ms_ - unsaved_.front().since_ms) / 1000));
   metrics_.unsaved_revisions.Set(if_uploader(revision_ - saved_revision_));
   metrics_.saved_revision.Set(static_cast<uint64_t>(saved_revision_));
+  metrics_.saved_index.Set(saved_index_);
 }
 
 }  // namespace keyway::backup

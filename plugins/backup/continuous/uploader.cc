@@ -71,6 +71,7 @@ void Uploader::UploadLastChanges() {
 }
 
 absl::Status Uploader::RunIfDue() {
+  if (Load(context_.node->closed) == KW_CLOSED_WAITING) witness_.Tick();
   if (Load(context_.node->serving) == 0) return absl::OkStatus();
   if (serving_since_ms_ == 0) {
     serving_since_ms_ = context_.MonoMs();
@@ -86,6 +87,10 @@ absl::Status Uploader::RunIfDue() {
   if (std::exchange(term_, term) != term || is_uploader != is_uploading_) Resign();
   is_uploading_ = is_uploader;
   if (is_uploader || Load(context_.node->leader_id) != 0) has_no_successor_ = is_uploader;
+  if (context_.AreKeysHidden()) {
+    parts_.hold->Require(0);  // The next history begins with a full backup.
+    return absl::OkStatus();
+  }
   const int64_t now_ms = context_.MonoMs();
   if (!IsDue(now_ms)) return absl::OkStatus();
   last_ms_ = now_ms;
@@ -125,6 +130,8 @@ bool Uploader::IsDue(int64_t now_ms) const {
   if ((parts_.upkeep->HasLoss() || IsOvertaken()) && backoff_.failing_since_ms == 0) return true;
   if (backoff_.failing_since_ms != 0) return now_ms >= backoff_.retry_ms;
   const Options options = context_.options();
+  // A restore keeps the writes stopped until the backup has the last one.
+  if (options.is_continuous && Load(context_.node->closed) == KW_CLOSED_FROZEN) return true;
   const bool is_urgent = !session_ || session_->needs_comparison ||
                          (full_backup_ ? full_backup_->is_done() : parts_.hold->is_blocking());
   if (is_urgent || options.is_continuous) {

@@ -18,6 +18,7 @@
 #include "lag_meter.h"
 #include "step_reader.h"
 #include "upkeep.h"
+#include "witness.h"
 
 namespace keyway::backup {
 
@@ -95,6 +96,7 @@ class Uploader {
   const Parts parts_;
   const Context& context_;
   const std::unique_ptr<BackupPlace> place_;
+  Witness witness_{&context_, parts_.hold, place_.get()};
   std::optional<Session> session_;
   std::unique_ptr<FullBackup> full_backup_;
   std::set<uint64_t> ended_chains_;  // This process never continues them.
