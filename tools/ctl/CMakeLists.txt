@@ -23,7 +23,7 @@ add_library(keyway_ctl STATIC
   migrate/migrate.cc migrate/migrate_source.cc migrate/replicator.cc migrate/session.cc
   migrate/state.cc migrate/status.cc migrate/subcommands.cc migrate/takeover.cc migrate/trial.cc migrate/users.cc
   migrate/cutover_lock.cc migrate/lost_writes.cc migrate/verify.cc
-  offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/backup_sender.cc
+  offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/backup_contents.cc offline/backup_sender.cc
   offline/recover.cc offline/restore.cc offline/restore_report.cc offline/store.cc
   offline/prefix_restore.cc offline/restore_place.cc
   output/fields.cc output/json.cc output/output.cc output/progress.cc output/quoting.cc
@@ -31,10 +31,12 @@ add_library(keyway_ctl STATIC
   plugin/plugin_build.cc plugin/test_server.cc
   plugin/plugin_dev.cc plugin/plugin_new.cc plugin/plugin_try.cc
   rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc rewind/plan.cc rewind/rewind_command.cc
-  rewind/deletion_watch.cc rewind/selection.cc
+  rewind/batches.cc rewind/change_watch.cc rewind/preview.cc rewind/selection.cc
+  restore/backup_source.cc restore/preflight.cc restore/restore_command.cc restore/restore_plan.cc restore/restore_run.cc
+  restore/undo.cc
   setup/certificate_list.cc setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
   setup/cluster_state.cc setup/setup_commands.cc
-  site/catch_up.cc site/failover.cc site/member_survey.cc site/rejoin.cc site/site_commands.cc site/sites.cc site/switchover.cc
+  site/catch_up.cc site/cluster_recover.cc site/failover.cc site/member_survey.cc site/rejoin.cc site/site_commands.cc site/sites.cc site/switchover.cc
   snapshot/backup_output.cc snapshot/snapshot.cc snapshot/snapshot_encryption.cc snapshot/snapshot_folder.cc
   web/console.cc web/console_calls.cc web/console_connection.cc web/console_server.cc offline/backup_destination.cc
   ${CMAKE_SOURCE_DIR}/sdk/validator/plugin_options.cc

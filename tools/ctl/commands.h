@@ -27,6 +27,7 @@ void AddCheckCommands(Command* root, const Context* context);        // check pe
 void AddUsageCommand(Command* root, const Context* context);         // usage
 void AddBrowseCommands(Command* root, const Context* context);       // ls, find
 void AddRewindCommand(Command* root, const Context* context);        // rewind
+void AddOnlineRestoreCommand(Command* root, const Context* context);  // restore
 void AddPrefixCommands(Command* root, const Context* context);       // prefix ...
 void AddConsoleCommand(Command* root, const Context* context);       // console
 void AddDoctorCommand(Command* root, const Context* context);        // doctor
@@ -52,6 +53,8 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
 void AddMigrateCommand(Command* root, const Context* context);  // migrate
 // snapshot save, without a word if it succeeds. Returns the exit code. `maybe_keys` replace the master keys of the process.
 int SaveSnapshot(const Context& context, const std::string& file, const kw_keys* maybe_keys = nullptr);
+// snapshot save with its default checks, without a word if it succeeds. With `base`, the backup is incremental.
+int SaveCurrentSnapshot(const Context& context, const std::string& file, const std::string& base, bool allows_clear_text);
 void AddCompletionCommand(Command* root);  // completion bash, zsh, fish
 
 // defrag --data-dir, --config. One of the arguments may be empty.

@@ -167,6 +167,7 @@ void AddCommands(Command* root, const Context* context) {
   AddCheckCommands(root, context);
   AddBrowseCommands(root, context);
   AddRewindCommand(root, context);
+  AddOnlineRestoreCommand(root, context);
   AddConsoleCommand(root, context);
   AddUsageCommand(root, context);
   AddDoctorCommand(root, context);

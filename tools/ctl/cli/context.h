@@ -54,6 +54,7 @@ struct Context {
   std::chrono::nanoseconds keepalive_time = std::chrono::seconds(2);
   std::chrono::nanoseconds keepalive_timeout = std::chrono::seconds(6);
   bool is_migration = false;  // The requests may change a read-only copy.
+  bool is_restore = false;    // Ranges may read a closed cluster.
   // A range may be wider than a closed prefix. etcd's commands on keys clear this, because scripts act on their output.
   bool accepts_closed_prefixes = true;
   bool allows_local_login = false;  // A member without a quorum may check the password by itself.

@@ -11,6 +11,7 @@
 #include "keyway/http/url.hpp"
 #include "keyway/closed_prefix.h"
 #include "keyway/migration.h"
+#include "keyway/restore.h"
 
 namespace keyway::ctl {
 namespace {
@@ -104,6 +105,7 @@ Connection::Connection(std::unique_ptr<Socket> socket, const Context& context)
       keepalive_time_(std::max<std::chrono::nanoseconds>(context.keepalive_time, kPingPauseMin)),
       keepalive_timeout_(context.keepalive_timeout),
       is_migration_(context.is_migration),
+      is_restore_(context.is_restore),
       accepts_closed_prefixes_(context.accepts_closed_prefixes) {
   nghttp2_session_callbacks* callbacks = nullptr;
   nghttp2_session_callbacks_new(&callbacks);
@@ -218,6 +220,7 @@ Rpc::Rpc(std::shared_ptr<Connection> connection, const char* path, const std::st
                                      HeaderOf("content-type", "application/grpc"),
                                      HeaderOf("user-agent", "keywayctl")};
   if (!token.empty()) headers.push_back(HeaderOf("token", token));
+  if (connection_->is_restore_) headers.push_back(HeaderOf(restore::kHeader, "1"));
   if (connection_->is_migration_) headers.push_back(HeaderOf(migration::kHeader, "1"));
   if (connection_->accepts_closed_prefixes_) headers.push_back(HeaderOf(kAcceptClosedHeader, "1"));
   if (has_alternative) headers.push_back(HeaderOf("client-api-version", "3.7"));

@@ -62,7 +62,7 @@ class Connection {
 
   std::unique_ptr<Socket> socket_;
   const std::chrono::nanoseconds keepalive_time_, keepalive_timeout_;
-  const bool is_migration_;
+  const bool is_migration_, is_restore_;
   const bool accepts_closed_prefixes_;
   nghttp2_session* session_ = nullptr;
   std::string out_, in_, why_;

@@ -27,12 +27,6 @@ namespace {
 
 constexpr size_t kReadBytes = 64 << 10;
 
-bool UsesTls(const EndpointAddress& address, const Flags& flags) {
-  if (address.tls != EndpointAddress::Tls::kIfConfigured) return address.tls == EndpointAddress::Tls::kAlways;
-  return !flags.ca_file.empty() || !flags.certificate_file.empty() || flags.skips_tls_verify ||
-         !flags.is_insecure;
-}
-
 // Reads a port number or a service name of /etc/services.
 bool ParsePort(const std::string& text, uint16_t* port) {
   const auto parsed = std::from_chars(text.data(), text.data() + text.size(), *port);
@@ -115,6 +109,12 @@ std::string WordsOf(const tls::Failure& failure, int reason, const Flags& flags)
 }
 
 }  // namespace
+
+bool UsesTls(const EndpointAddress& address, const Flags& flags) {
+  if (address.tls != EndpointAddress::Tls::kIfConfigured) return address.tls == EndpointAddress::Tls::kAlways;
+  return !flags.ca_file.empty() || !flags.certificate_file.empty() || flags.skips_tls_verify ||
+         !flags.is_insecure;
+}
 
 std::unique_ptr<Socket> Socket::Open(const std::string& endpoint, const Flags& flags,
                                      const std::string& protocol, Deadline deadline, std::string* why,

@@ -8,12 +8,15 @@
 #include <string>
 
 #include "cli/context.h"
+#include "cli/endpoint_address.h"
 #include "keyway/tls.hpp"
 #include "keyway/url.hpp"
 
 namespace keyway::ctl {
 
 using Deadline = std::chrono::steady_clock::time_point;
+
+bool UsesTls(const EndpointAddress& address, const Flags& flags);
 
 class Socket {
  public:

@@ -23,7 +23,7 @@ Json HistoryToJson(const HistoryGroup& group) {
   for (const Fork& fork : std::views::reverse(group.history)) {
     forks.push_back({{"id", HexId(fork.id)},
                      {"provisional", fork.is_provisional()},
-                     {"startedBy", std::string(NameForkKind(fork.kind))},
+                     {"startedBy", std::string(NameFork(fork))},
                      {"site", fork.site},
                      {"forkRevision", fork.fork_revision},
                      {"startRevision", fork.start_revision}});
@@ -36,10 +36,9 @@ void PrintHistory(const HistoryGroup& group) {
   Table table({"HISTORY", "STARTED BY", "LAST SHARED REVISION", "START REVISION"});
   const auto format = [](int64_t revision) { return revision == 0 ? "-" : std::to_string(revision); };
   for (const Fork& fork : std::views::reverse(group.history)) {
-    table.Add(
-        {HexId(fork.id) + (fork.is_provisional() ? " (provisional)" : ""),
-         std::string(NameForkKind(fork.kind)) + (fork.site.empty() ? "" : " " + QuoteForTerminal(fork.site)),
-         format(fork.fork_revision), format(fork.start_revision)});
+    table.Add({HexId(fork.id) + (fork.is_provisional() ? " (provisional)" : ""),
+               std::string(NameFork(fork)) + (fork.site.empty() ? "" : " " + QuoteForTerminal(fork.site)),
+               format(fork.fork_revision), format(fork.start_revision)});
   }
   Print(table.ToString());
 }
@@ -90,7 +89,7 @@ void AddHistoryCommand(Command* cluster, const Context* context) {
       cluster->Add("history", "Show each endpoint's history, and the histories that it descends from",
                    [=](const Arguments& arguments) { return RunClusterHistory(*context, arguments); });
   history->Explain(
-      "A bootstrap, a restore, `member recover`, force_new_cluster and `site failover` each start a history. "
+      "A bootstrap, a restore, a recovery, force_new_cluster and `site failover` each start a history. "
       "The current one comes first. Endpoints in different histories have different data. The command needs "
       "no "
       "quorum.");

@@ -11,6 +11,7 @@
 #include "keyway/abi.h"
 #include "output/show.h"
 #include "setup/setup_commands.h"
+#include "site/failover.h"
 
 namespace keyway::ctl {
 namespace {
@@ -119,12 +120,21 @@ int RunClusterFinalize(const Context& context, const Arguments& arguments) {
 
 }  // namespace
 
+int ReadClusterVersion(Client* client, uint64_t* version) {
+  VersionState state;
+  RetryPolicy policy = RetryPolicy::Repeatable();
+  const int code = client->Call(kClusterVersion, keywaypb::ClusterVersionRequest(), &state, &policy);
+  *version = state.cluster_version();
+  return code;
+}
+
 void AddClusterCommands(Command* root, const Context* context) {
   const auto is_serializable = std::make_shared<bool>(false);
   Command* const cluster =
-      root->Add("cluster", "Set up a cluster, manage its certificates, and finalize upgrades");
+      root->Add("cluster", "Set up a cluster, manage its certificates, recover it, and finalize upgrades");
   AddSetupCommands(cluster, context);
   AddHistoryCommand(cluster, context);
+  AddClusterRecoverCommand(cluster, context);
   Command* const version = cluster->Add(
       "version", "Show the cluster version, the state of an upgrade and each member's supported version",
       [=](const Arguments& arguments) { return RunClusterVersion(*context, *is_serializable, arguments); });

@@ -4,18 +4,13 @@
 #include <algorithm>
 #include <set>
 
-#include "etcd/auth.pb.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/migration.h"
 #include "keyway/replay_gates.h"
+#include "offline/backup_contents.h"
 
 namespace keyway::ctl {
 namespace {
-
-// Leases come from the end of a backup. One that ended between the chosen revision and that end still had keys, which would
-// stay forever without it. It gets the default TTL of an etcd client's session: an owner that is alive has time to renew it,
-// and other locks are free soon after the start.
-constexpr uint64_t kEndedLeaseTtlS = 60;
 
 constexpr uint64_t kProgressStepBytes = 1 << 20;
 
@@ -25,18 +20,20 @@ protocol::Head MakeHead(const BackupState& state, const RestoreFlags& flags, boo
                          .revision = revision,
                          .compact_revision = flags.marks_compacted ? revision : state.compact_revision(),
                          .cluster_version = state.cluster_version(),
-                         .backup_revision = state.revision()};
+                         .backup_revision = state.revision(),
+                         .ends_sessions = flags.ends_sessions};
   state.Visit("auth", [&](std::string_view key, std::string_view value) {
     if (key == "authEnabled") head.is_auth_enabled = value == "\1";
     if (key != "authRevision") return;
     for (const char byte : value) head.auth_revision = head.auth_revision << 8 | static_cast<uint8_t>(byte);
   });
   // Clusters that are restored differently get different IDs. Every release must derive the same bytes here.
-  protocol::AppendField(state.ComputeId(), &head.name);
-  protocol::AppendField(std::pair(revision, flags.marks_compacted), &head.name);
+  AppendField(state.ComputeId(), &head.name);
+  AppendField(std::pair(revision, flags.marks_compacted), &head.name);
+  if (flags.ends_sessions) AppendField(std::string("ends sessions"), &head.name);
   if (!copies_prefixes) return head;
   for (const std::string& prefix : std::set(std::from_range, flags.prefix_copy.prefixes))
-    protocol::AppendField(prefix, &head.name);
+    AppendField(prefix, &head.name);
   // The copy needs a record of its history from the start, whatever the source had.
   head.cluster_version =
       std::max<uint64_t>(head.cluster_version, std::to_underlying(ReplayGate::kHistoryRecord));
@@ -50,37 +47,23 @@ void SendLeases(BackupState* state, const PrefixCopy* maybe_copy, protocol::Chan
   } else if (state->revision() != state->last_file().summary().end()) {
     missing = state->GetKeys().ListLeases();
   }
-  state->Visit("lease", [&](std::string_view, std::string_view value) {
-    uint64_t fields[4] = {};
-    VisitFields(value, [&](uint32_t field, uint64_t number, std::string_view) {
-      if (field < 4) fields[field] = number;
-    });
-    if (migration::IsOwnLease(static_cast<int64_t>(fields[1]))) return;
-    if (maybe_copy != nullptr && !maybe_copy->leases.contains(fields[1])) return;
-    channel->Send(protocol::Lease{fields[1], fields[2], std::min(fields[2], fields[3])});
-    missing.erase(fields[1]);
-  });
+  for (const protocol::Lease& lease : ReadBackupLeases(*state)) {
+    if (maybe_copy != nullptr && !maybe_copy->leases.contains(lease.id)) continue;
+    channel->Send(lease);
+    missing.erase(lease.id);
+  }
   for (const uint64_t id : missing) channel->Send(protocol::Lease{id, kEndedLeaseTtlS, 0});
 }
 
 void SendUsers(const BackupState& state, protocol::Channel* channel) {
-  state.Visit("authUsers", [&](std::string_view, std::string_view value) {
-    authpb::User user;
-    (void)user.ParseFromArray(value.data(), static_cast<int>(value.size()));
-    channel->Send(protocol::User{user.name(),
-                                 user.password(),
-                                 user.options().no_password(),
-                                 {user.roles().begin(), user.roles().end()}});
-  });
-  state.Visit("authRoles", [&](std::string_view, std::string_view value) {
-    authpb::Role role;
-    (void)role.ParseFromArray(value.data(), static_cast<int>(value.size()));
-    if (role.name().starts_with(migration::kRolePrefix)) return;
-    protocol::Role item = {.name = role.name()};
-    for (const authpb::Permission& one : role.keypermission())
-      item.permissions.push_back({static_cast<uint32_t>(one.permtype()), one.key(), one.range_end()});
+  const restore::Target target = ReadUsersAndRules(state);
+  for (const restore::User& user : target.users)
+    channel->Send(protocol::User{user.name, user.secret, user.has_no_password, user.roles});
+  for (const restore::Role& role : target.roles) {
+    protocol::Role item = {.name = role.name};
+    for (const auto& [kind, key, end] : role.permissions) item.permissions.push_back({kind, key, end});
     channel->Send(item);
-  });
+  }
 }
 
 }  // namespace

@@ -49,40 +49,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// Whether the database of an etcd's directory has all that its log has. An etcd writes its database later: after a crash, what
-// it acknowledged last is in the log only. Returns an error text.
-std::string CheckLog(const BackupFile& file) {
-  std::error_code code;
-  const fs::path folder = fs::absolute(file.path(), code).parent_path();
-  const fs::path directory = folder.parent_path() / "wal";
-  const bool is_of_member = !file.has_checksum() && folder.filename() == "snap" &&
-                            (fs::path(file.path()).filename() == "db" || fs::exists(directory, code));
-  if (!is_of_member) return "";  // A backup.
-  uint64_t applied = 0;
-  bool is_exact =
-      false;  // Before 3.5, which first wrote a term, `applied` was that of the last change of a key.
-  file.Visit("meta", [&](std::string_view key, std::string_view value) {
-    is_exact = is_exact || key == "term";
-    if (key != "consistent_index") return;
-    for (const char byte : value) applied = applied << 8 | static_cast<uint8_t>(byte);
-  });
-  const std::string advice =
-      ". Start that etcd again and stop it cleanly, or back it up with `snapshot save`; --skip-log-check "
-      "imports the database as it is";
-  EtcdWal wal;
-  if (const std::string error = ReadEtcdWal(directory, &wal); !error.empty()) return error + advice;
-  if (!wal.torn_record.empty()) return wal.torn_record + advice;
-  const uint64_t last = wal.last.index;
-  if (last <= applied) return "";
-  if (!is_exact && applied != 0) {
-    std::fprintf(stderr, "Note: the latest writes are missing if this etcd was not stopped cleanly%s\n",
-                 advice.substr(0, advice.find(';')).c_str());
-    return "";
-  }
-  return file.path() + " lacks the latest writes: it ends at entry " + std::to_string(applied) +
-         ", but the WAL ends at entry " + std::to_string(last) + advice;
-}
-
 // Takes the member's name, directory, cluster and token from the base file where no flag gives them, as keyway-etcd does.
 // Returns an error text.
 std::string AdoptBase(RestoreFlags* flags) {
@@ -151,22 +117,6 @@ RestoreTarget AddMembers(const RestoreFlags& flags) {
   RestoreTarget target = flags.target;
   for (const std::string& peer : ListRestoredPeers(flags)) target.members.insert({peer, peer.substr(0, peer.find('='))});
   return target;
-}
-
-// Returns an error text if a flag that chooses among the backups of a folder is given with files.
-std::string CheckNeedsNoFolder(const RestoreFlags& flags) {
-  const RestoreTarget& target = flags.target;
-  if (!target.time_ms && target.cluster == 0 && target.histories.empty()) return "";
-  const std::string& first = flags.files.front();
-  std::error_code code;
-  if (!ParseS3Url(first) && !fs::exists(fs::status(first, code))) {
-    const std::string cause = code.message();
-    return "cannot read " + fs::absolute(first, code).string() + ": " + cause;
-  }
-  const char* const id_flag = target.cluster != 0 ? "--cluster-id" : "--history";
-  return std::string(target.time_ms ? "--time" : id_flag) +
-         " needs one folder of backups, such as the [backup] destination, but " +
-         (flags.files.size() == 1 ? first + " is not a folder" : "several paths were given");
 }
 
 // Returns the error of the real restore for a record that is too large. Segments come from Keyway, and hold none.
@@ -247,6 +197,54 @@ BackupOptions MakeBackupOptions(const RestoreFlags& flags, BackupFile::Checksum 
 }
 
 }  // namespace
+
+// An etcd writes its database later, so after a crash its last acknowledged writes are only in the log.
+std::string CheckLog(const BackupFile& file) {
+  std::error_code code;
+  const fs::path folder = fs::absolute(file.path(), code).parent_path();
+  const fs::path directory = folder.parent_path() / "wal";
+  const bool is_of_member = !file.has_checksum() && folder.filename() == "snap" &&
+                            (fs::path(file.path()).filename() == "db" || fs::exists(directory, code));
+  if (!is_of_member) return "";  // A backup.
+  uint64_t applied = 0;
+  bool is_exact =
+      false;  // Before 3.5, which first wrote a term, `applied` was that of the last change of a key.
+  file.Visit("meta", [&](std::string_view key, std::string_view value) {
+    is_exact = is_exact || key == "term";
+    if (key != "consistent_index") return;
+    for (const char byte : value) applied = applied << 8 | static_cast<uint8_t>(byte);
+  });
+  const std::string advice =
+      ". Start that etcd again and stop it cleanly, or back it up with `snapshot save`; --skip-log-check "
+      "imports the database as it is";
+  EtcdWal wal;
+  if (const std::string error = ReadEtcdWal(directory, &wal); !error.empty()) return error + advice;
+  if (!wal.torn_record.empty()) return wal.torn_record + advice;
+  const uint64_t last = wal.last.index;
+  if (last <= applied) return "";
+  if (!is_exact && applied != 0) {
+    std::fprintf(stderr, "Note: the latest writes are missing if this etcd was not stopped cleanly%s\n",
+                 advice.substr(0, advice.find(';')).c_str());
+    return "";
+  }
+  return file.path() + " lacks the latest writes: it ends at entry " + std::to_string(applied) +
+         ", but the WAL ends at entry " + std::to_string(last) + advice;
+}
+
+std::string CheckNeedsNoFolder(const RestoreFlags& flags) {
+  const RestoreTarget& target = flags.target;
+  if (!target.time_ms && target.cluster == 0 && target.histories.empty()) return "";
+  const std::string& first = flags.files.front();
+  std::error_code code;
+  if (!ParseS3Url(first) && !fs::exists(fs::status(first, code))) {
+    const std::string cause = code.message();
+    return "cannot read " + fs::absolute(first, code).string() + ": " + cause;
+  }
+  const char* const id_flag = target.cluster != 0 ? "--cluster-id" : "--history";
+  return std::string(target.time_ms ? "--time" : id_flag) +
+         " needs one folder of backups, such as the [backup] destination, but " +
+         (flags.files.size() == 1 ? first + " is not a folder" : "several paths were given");
+}
 
 std::vector<std::string> ListRestoredPeers(const RestoreFlags& flags) {
   if (flags.config_file.empty()) return SplitCommas(flags.cluster);
@@ -404,12 +402,8 @@ void AddRestoreFlags(Command* command, RestoreFlags* flags, const std::string& b
                 compaction_help);
 }
 
-struct RestoreTargetFlags {
-  std::string time, cluster_id, history;
-  bool keeps_revisions = false;
-};
+}  // namespace
 
-// Completes `target`, whose revision is set. Returns an error text.
 std::string ParseRestoreTarget(Command* command, const RestoreTargetFlags& flags, RestoreTarget* target) {
   if (command->IsSet("cluster-id")) {
     const std::string error = ParseHexId(flags.cluster_id, &target->cluster);
@@ -425,7 +419,14 @@ std::string ParseRestoreTarget(Command* command, const RestoreTargetFlags& flags
   return ParsePointInTime(flags.time, ReadWallClockMs(), &target->time_ms.emplace());
 }
 
-}  // namespace
+void AddRestoreTargetFlags(Command* command, RestoreTargetFlags* flags, RestoreTarget* target) {
+  command->Add("revision", &target->revision, "Restore up to this revision. 0 means the newest one.")
+      ->Add("time", &flags->time, "Restore the state at this time from a folder. " + std::string(kTimeHelp))
+      ->Add("cluster-id", &flags->cluster_id,
+            "Use only this cluster's backups, if several clusters share the folder. `snapshot list` shows the IDs.")
+      ->Add("history", &flags->history,
+            "Use only this history and its ancestors, if several histories fit. `snapshot list` shows the IDs.");
+}
 
 void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_endpoint,
                         const Context* context) {
@@ -445,6 +446,8 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         if (error.empty()) error = MessageOf(ApplyRevisionDefaults(*self, target->keeps_revisions, flags.get()));
         if (!error.empty()) return Fail(kBadArguments, error);
         flags->is_time_an_age = IsAge(target->time);
+        // A prefix is closed before its copy is made, so that loses no write.
+        flags->ends_sessions = !RunsAsEtcdTool() && flags->prefix_copy.prefixes.empty();
         flags->files = arguments;
         flags->s3_endpoint = *s3_endpoint;
         if (error = AdoptBase(flags.get()); !error.empty()) return Fail(kError, error);
@@ -459,13 +462,9 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
   restore
       ->Add("keep-revisions", &target->keeps_revisions,
             "Keep the backup's revision and history. Later revisions are used again, so a client that has seen them "
-            "can miss changes and overwrite newer values.")
-      ->Add("revision", &flags->target.revision, "Restore up to this revision. 0 means the newest one.")
-      ->Add("time", &target->time, "Restore the state at this time from a folder. " + std::string(kTimeHelp))
-      ->Add("cluster-id", &target->cluster_id,
-            "Use only this cluster's backups, if several clusters share the folder. `snapshot list` shows the IDs.")
-      ->Add("history", &target->history,
-            "Use only this history and its ancestors, if several histories fit. `snapshot list` shows the IDs.")
+            "can miss changes and overwrite newer values.");
+  AddRestoreTargetFlags(restore, target.get(), &flags->target);
+  restore
       ->Add("prefix", &flags->prefix_copy.prefixes,
             "Create a separate cluster with only the keys under this prefix, which ends in \"/\". It can be repeated. "
             "The prefix must be closed in the backup. The revision is always bumped, by at least 1000000000, and "

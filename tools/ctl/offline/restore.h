@@ -32,10 +32,25 @@ struct RestoreFlags {
   bool replaces_data = false;  // Existing data is set aside.
   int64_t ignored_map_bytes = 0;
   bool is_quiet = false;
+  bool ends_sessions = false;  // The restored leases cannot be renewed.
   bool marks_as_copy = false;  // The new cluster starts as the read-only copy of a migration.
 
   std::string WithoutConfig() const { return base_file + name + cluster + token + peer_urls + log_directory; }
 };
+
+struct RestoreTargetFlags {
+  std::string time, cluster_id, history;
+  bool keeps_revisions = false;
+};
+
+// Adds the flags that choose among backups.
+void AddRestoreTargetFlags(Command* command, RestoreTargetFlags* flags, RestoreTarget* target);
+// Completes `target`, whose revision is set. Returns an error text.
+std::string ParseRestoreTarget(Command* command, const RestoreTargetFlags& flags, RestoreTarget* target);
+// Returns an error text if a flag that chooses among the backups of a folder is given with files.
+std::string CheckNeedsNoFolder(const RestoreFlags& flags);
+// Returns an error text if the file is the database of an etcd whose log has later writes. A hint on a flag follows a semicolon.
+std::string CheckLog(const BackupFile& file);
 
 // Where the directory is, and what a configuration would say of the member.
 void AddPlaceFlags(Command* command, RestoreFlags* flags);

@@ -22,6 +22,8 @@ struct KeyChange {
     int64_t mod_revision = 0;   // The key must still have it. 0 means that the key must not exist.
     int64_t seen_revision = 0;  // The revision at which the plan read the key, or found it absent.
     int64_t lease = 0;
+    int64_t create_revision = 0, version = 0;  // Only a restore keeps these.
+    uint64_t value_bytes = 0;                  // It is also set if the value is left out.
     Kind kind = kCreate;
     bool frees_space = false;
     bool has_lost_lease = false;  // The earlier version had a lease that has ended.
@@ -30,7 +32,14 @@ struct KeyChange {
   std::string key, value;
 };
 
+inline constexpr std::array<const char*, KeyChange::kKindCount> kChangeVerbs = {"create", "change", "delete",
+                                                                                "skip", "skip"};
+
 using ChangeCounts = std::array<uint64_t, KeyChange::kKindCount>;
+
+inline uint64_t CountWrites(const ChangeCounts& counts) {
+  return counts[KeyChange::kCreate] + counts[KeyChange::kChange] + counts[KeyChange::kDelete];
+}
 
 // A list of changes that moves to a nameless temporary file when it grows large. Values may be secrets, so the file is
 // encrypted with a key that exists only in this process. The class belongs to the main thread.

@@ -4,25 +4,25 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
+#include <functional>
 #include <optional>
 #include <span>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "client/guarded_call.h"
 #include "client/session.h"
 #include "output/progress.h"
 #include "output/quoting.h"
 #include "prefix/closed_prefixes.h"
+#include "rewind/batches.h"
 #include "rewind/key_pages.h"
 
 namespace keyway::ctl {
 namespace {
 
 // Both are well below the server's default limits. A transaction that exceeds lower limits is split.
-constexpr size_t kRewindBatchKeysMax = 100;
-constexpr size_t kRewindBatchBytesMax = 256U << 10;
+constexpr BatchLimits kRewindBatchLimits = {.keys_max = 100, .bytes_max = 256U << 10};
 
 etcdserverpb::TxnRequest MakeGuardedTxn(std::span<const KeyChange> changes) {
   etcdserverpb::TxnRequest txn;
@@ -54,31 +54,15 @@ bool IsInClosedPrefix(const KeyChange& change, const RewindResult& result) {
 class ChangeWriter {
  public:
   // `maybe_deletions` is null if the plan creates no key.
-  ChangeWriter(Client* client, uint64_t total, bool detaches_leases, DeletionWatch* maybe_deletions,
-               RewindResult* result)
+  ChangeWriter(Client* client, bool detaches_leases, ChangeWatch* maybe_deletions, RewindResult* result)
       : client_(client),
         detaches_leases_(detaches_leases),
         maybe_deletions_(maybe_deletions),
-        result_(result),
-        total_count_(total) {}
+        result_(result) {}
 
-  Fault Add(KeyChange change) {
-    const size_t bytes = (2 * change.key.size()) + change.value.size();
-    if (batch_.size() == kRewindBatchKeysMax || batch_bytes_ + bytes > kRewindBatchBytesMax) {
-      if (Fault fault = Flush(); fault.code != kOk) return fault;
-    }
-    batch_bytes_ += bytes;
-    batch_.push_back(std::move(change));
-    return {};
-  }
-
-  Fault Flush() {
-    Fault fault = batch_.empty() ? Fault{} : Write(batch_);
-    written_count_ += batch_.size();
-    progress_.Report("writing", written_count_, total_count_);
-    batch_.clear();
-    batch_bytes_ = 0;
-    return fault;
+  Fault WriteAll(const ChangeList& changes) {
+    return SendInBatches(client_, changes, kRewindBatchLimits, &progress_,
+                         std::bind_front(&ChangeWriter::Write, this));
   }
 
  private:
@@ -239,34 +223,20 @@ class ChangeWriter {
 
   Client* const client_;
   const bool detaches_leases_;
-  DeletionWatch* const maybe_deletions_;
+  ChangeWatch* const maybe_deletions_;
   RewindResult* const result_;
-  const uint64_t total_count_;
-  uint64_t written_count_ = 0;
   Progress progress_{ProgressUnit::kKeys};
-  std::vector<KeyChange> batch_;
-  size_t batch_bytes_ = 0;
 };
 
 }  // namespace
 
-Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, DeletionWatch* deletions,
+Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, ChangeWatch* deletions,
                    RewindResult* result) {
-  const ChangeCounts& counts = changes.counts();
-  ChangeWriter writer(client,
-                      counts[KeyChange::kCreate] + counts[KeyChange::kChange] + counts[KeyChange::kDelete],
-                      detaches_leases, counts[KeyChange::kCreate] == 0 ? nullptr : deletions, result);
   const Interrupts interrupts;
   client->WakeAt(interrupts.descriptor());
-  Fault fault;
-  for (const bool frees_space : {true, false}) {
-    if (fault.code != kOk) break;
-    fault = changes.ForEach([&](KeyChange change) {
-      const bool is_due = change.head.kind < KeyChange::kSkip && change.head.frees_space == frees_space;
-      return is_due ? writer.Add(std::move(change)) : Fault{};
-    });
-    if (fault.code == kOk) fault = writer.Flush();
-  }
+  ChangeWriter writer(client, detaches_leases,
+                      changes.counts()[KeyChange::kCreate] == 0 ? nullptr : deletions, result);
+  Fault fault = writer.WriteAll(changes);
   client->WakeAt(-1);
   return fault;
 }

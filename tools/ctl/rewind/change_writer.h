@@ -8,7 +8,7 @@
 #include "client/client.h"
 #include "keys/kv.h"
 #include "rewind/change_list.h"
-#include "rewind/deletion_watch.h"
+#include "rewind/change_watch.h"
 
 namespace keyway::ctl {
 
@@ -24,11 +24,10 @@ struct RewindResult {
   uint64_t vanished = 0;  // The written keys that another client has deleted since.
 };
 
-// Writes the changes in small transactions, each of which requires its keys to be as the plan saw them. Changes that free
-// space come first, so that a quota that held the earlier state admits it again. It names each conflict on standard
-// error. It stops at the first key that the cluster refuses, and at SIGINT or SIGTERM. `result` is valid in any case.
+// Writes the changes in small transactions, each of which requires its keys to be as the plan saw them. It names
+// each conflict on standard error. It stops at the first key that the cluster refuses, and at SIGINT or SIGTERM. `result` is valid in any case.
 // `deletions` must start no later than the plan.
-Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, DeletionWatch* deletions,
+Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, ChangeWatch* deletions,
                    RewindResult* result);
 
 // After a complete WriteChanges(), counts the written keys under `prefix` that no longer exist, and names them on standard

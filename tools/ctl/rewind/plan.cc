@@ -2,10 +2,11 @@
 #include "rewind/plan.h"
 
 #include <string_view>
+#include <tuple>
 #include <unordered_map>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
+#include "keyway/lock_key.h"
 #include "output/progress.h"
 #include "rewind/key_pages.h"
 
@@ -32,11 +33,18 @@ class RewindPlanner {
       plan_->closed_prefixes.insert(rule->prefix());
       return {};
     }
+    if (maybe_earlier != nullptr) plan_->earlier_bytes += rest.size() + maybe_earlier->value().size();
+    if (maybe_current != nullptr) plan_->current_bytes += rest.size() + maybe_current->value().size();
+    // Recreating a lock that was released would block all other clients.
+    const bool is_released_lock =
+        maybe_current == nullptr && IsLockKey(maybe_earlier->key(), maybe_earlier->lease());
+    if (is_released_lock && scope_.mode != RewindScope::Mode::kAbort) return {};
+    if (scope_.mode != RewindScope::Mode::kRewind)
+      return PlanReplacement(maybe_earlier, maybe_current, std::move(change));
     if (maybe_current != nullptr && IsNewerThanBackup(maybe_earlier, *maybe_current)) {
       ++plan_->kept_keys;
       return {};
     }
-    if (maybe_current == nullptr && IsLockKey(*maybe_earlier)) return {};
     change.head.seen_revision = seen_revision;
     if (maybe_current != nullptr) change.head.mod_revision = maybe_current->mod_revision();
     if (maybe_earlier != nullptr) return PlanWrite(*maybe_earlier, maybe_current, std::move(change));
@@ -51,9 +59,32 @@ class RewindPlanner {
     return maybe_current != nullptr && maybe_current->lease() != 0;
   }
 
-  // etcd's locks and elections name a key after its lease. Recreating a released one would block all other clients.
-  static bool IsLockKey(const mvccpb::KeyValue& pair) {
-    return pair.lease() != 0 && pair.key().ends_with(absl::StrCat("/", absl::Hex(pair.lease())));
+  // All leases end with a restore, so a key that has one goes by itself, unless the earlier state has it for good.
+  Fault PlanReplacement(const mvccpb::KeyValue* maybe_earlier, const mvccpb::KeyValue* maybe_current,
+                        KeyChange change) {
+    KeyChange::Head& head = change.head;
+    const bool is_restore = scope_.mode == RewindScope::Mode::kRestore;
+    const auto numbers_of = [](const mvccpb::KeyValue& pair) {
+      return std::tuple(pair.create_revision(), pair.version(), pair.lease());
+    };
+    if (maybe_earlier != nullptr) ++plan_->earlier_keys;
+    if (maybe_earlier != nullptr && maybe_current != nullptr &&
+        numbers_of(*maybe_earlier) == numbers_of(*maybe_current) &&
+        maybe_earlier->value() == maybe_current->value()) {
+      ++plan_->unchanged_keys;
+      return {};
+    }
+    if (is_restore && HasLease(maybe_current) && (maybe_earlier == nullptr || HasLease(maybe_earlier))) {
+      head.kind = KeyChange::kLeased;
+    } else if (maybe_earlier == nullptr) {
+      head.kind = KeyChange::kDelete;
+    } else {
+      head.kind = maybe_current == nullptr ? KeyChange::kCreate : KeyChange::kChange;
+      std::tie(head.create_revision, head.version, head.lease) = numbers_of(*maybe_earlier);
+      head.value_bytes = maybe_earlier->value().size();
+      if (!is_restore) change.value = maybe_earlier->value();
+    }
+    return plan_->changes.Add(change);
   }
 
   // The current key's revisions can prove that the backup would undo a write from before the requested time.
@@ -93,6 +124,7 @@ class RewindPlanner {
       head.kind = maybe_current == nullptr ? KeyChange::kCreate : KeyChange::kChange;
       head.frees_space = maybe_current != nullptr && earlier.value().size() < maybe_current->value().size();
       change.value = earlier.value();
+      head.value_bytes = change.value.size();
     }
     return plan_->changes.Add(change);
   }
@@ -120,9 +152,15 @@ class RewindPlanner {
 
 }  // namespace
 
+Fault PlanRestoredKey(const RewindScope& scope, const mvccpb::KeyValue* maybe_earlier,
+                      const mvccpb::KeyValue* maybe_current, RewindPlan* plan) {
+  const std::string& key = (maybe_earlier != nullptr ? maybe_earlier : maybe_current)->key();
+  return RewindPlanner(nullptr, scope, plan).PlanKey(key, maybe_earlier, maybe_current, 0);
+}
+
 Fault PlanRewind(Client* client, const RewindScope& scope, const KeyReader& read_earlier, RewindPlan* plan) {
   RewindPlanner planner(client, scope, plan);
-  KeyPages pages(client, scope.to_prefix, 0, scope.is_missing_only);
+  KeyPages pages(client, scope.to_prefix, 0, scope.is_missing_only, /*page_keys_max=*/4096);
   Progress progress(ProgressUnit::kKeys);
   uint64_t compared_count = 0;
   mvccpb::KeyValue earlier;

@@ -17,6 +17,14 @@
 namespace keyway::ctl {
 
 struct RewindScope {
+  // A rewind writes as a client does. The other two also return create_revision and version, and need a closed cluster.
+  enum class Mode : uint8_t {
+    kRewind,
+    kRestore,  // Keys with a lease stay, and locks do not return. The plan has no values, because the backup has them.
+    kAbort,  // Every key returns.
+  };
+
+  Mode mode = Mode::kRewind;
   std::string prefix, to_prefix;  // They are equal unless the keys are written elsewhere.
   KeySelection selection;
   bool is_missing_only = false;
@@ -33,7 +41,8 @@ struct RewindPlan {
   uint64_t unchanged_keys = 0;  // Those of them that need no write.
   uint64_t lost_leases = 0;     // Those of them whose lease has ended.
   uint64_t kept_keys = 0;  // Keys that existed at `missed_revision`, and that the older state must not undo.
-  std::set<std::string> closed_prefixes;   // Those that have a selected key in either state.
+  uint64_t earlier_bytes = 0, current_bytes = 0;  // The sizes of the selected keys and values in both states.
+  std::set<std::string> closed_prefixes;          // Those that have a selected key in either state.
   std::set<std::string> found_namespaces;  // The selected namespaces whose own key exists in either state.
 };
 
@@ -42,5 +51,8 @@ using KeyReader = std::function<Fault(mvccpb::KeyValue*)>;
 
 // `read_earlier` returns the earlier keys under `scope.prefix`. Nothing is written to the cluster.
 Fault PlanRewind(Client* client, const RewindScope& scope, const KeyReader& read_earlier, RewindPlan* plan);
+// Adds the change for one key to the plan of a restore. One of the two versions may be null.
+Fault PlanRestoredKey(const RewindScope& scope, const mvccpb::KeyValue* maybe_earlier,
+                      const mvccpb::KeyValue* maybe_current, RewindPlan* plan);
 
 }  // namespace keyway::ctl

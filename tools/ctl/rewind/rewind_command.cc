@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // rewind: returns a prefix to its state at an earlier time or revision.
-#include <unistd.h>
-
 #include <algorithm>
-#include <array>
 #include <chrono>
 #include <cstdint>
 #include <cstdio>
@@ -17,10 +14,8 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/ascii.h"
 #include "backup/read/backup_keys.h"
 #include "backup/read/point_in_time.h"
-#include "cli/password.h"
 #include "commands.h"
 #include "keys/past_revision.h"
 #include "offline/master_keys.h"
@@ -30,14 +25,12 @@
 #include "rewind/change_writer.h"
 #include "rewind/key_pages.h"
 #include "rewind/plan.h"
+#include "rewind/preview.h"
 #include "snapshot/snapshot_encryption.h"
 
 namespace keyway::ctl {
 namespace {
 
-constexpr uint64_t kPreviewKeysMax = 50;  // For each kind of change.
-constexpr std::array<const char*, KeyChange::kKindCount> kChangeVerbs = {"create", "change", "delete", "skip",
-                                                                         "skip"};
 // Kubernetes' garbage collector acts on a new object within this time.
 constexpr std::chrono::seconds kKubernetesSettleTime(3);
 
@@ -48,8 +41,6 @@ struct RewindFlags {
   bool is_confirmed = false, is_dry_run = false, allows_clear_text = false;
   Command* command = nullptr;
 };
-
-std::string CountKeys(uint64_t count) { return std::to_string(count) + (count == 1 ? " key" : " keys"); }
 
 std::string NamePrefix(const std::string& prefix) {
   return prefix.empty() ? "the whole key space" : QuoteForTerminal(prefix);
@@ -112,13 +103,14 @@ class Rewinder {
     if (fault.code == kOk) fault = CheckNamespacesExist();
     if (fault.code == kOk) fault = PrintPreview();
     if (fault.code != kOk) return Fail(fault.code, fault.text);
-    const ChangeCounts& counts = plan_.changes.counts();
-    if (counts[KeyChange::kCreate] + counts[KeyChange::kChange] + counts[KeyChange::kDelete] == 0) {
+    if (CountWrites(plan_.changes.counts()) == 0) {
       Say("There is nothing to write.");
     } else if (flags_.is_dry_run) {
       Say("Nothing was written, because this is a dry run.");
     } else {
-      if (fault = Confirm(); fault.code != kOk) return Fail(fault.code, fault.text);
+      std::fflush(stdout);
+      if (!flags_.is_confirmed) fault = ConfirmChanges("Write these changes?");
+      if (fault.code != kOk) return Fail(fault.code, fault.text);
       fault = Write();
     }
     if (client_.context().flags.is_json()) PrintSummaryJson();
@@ -127,10 +119,7 @@ class Rewinder {
   }
 
  private:
-  // With -w json, standard output has only the summary.
-  void Say(const std::string& line) const {
-    std::fprintf(client_.context().flags.is_json() ? stderr : stdout, "%s\n", line.c_str());
-  }
+  void Say(const std::string& line) const { SayLine(client_.context(), line); }
 
   Fault ReadHeader(RetryPolicy policy) {
     etcdserverpb::RangeRequest request = MakePrefixRange(flags_.scope.to_prefix);
@@ -209,7 +198,7 @@ class Rewinder {
 
   Fault PlanFromBackups(const PastRevision& past) {
     const etcdserverpb::RangeRequest range = MakePrefixRange(flags_.scope.prefix);
-    BackupKeys::Query query = {flags_.from, flags_.s3_endpoint, range.key(), range.range_end()};
+    BackupKeys::Query query = {{flags_.from}, flags_.s3_endpoint, range.key(), range.range_end()};
     query.target.revision = past.revision;
     if (Fault fault = FindHistories(&query.target.histories); fault.code != kOk) return fault;
     Progress progress;
@@ -281,18 +270,10 @@ class Rewinder {
            flags_.scope.to_prefix.starts_with("/registry/");
   }
 
-  [[nodiscard]] std::string FormatChange(const KeyChange& change) const {
-    std::string verb = kChangeVerbs[change.head.kind];
-    verb.resize(8, ' ');
-    return "  " + verb + (client_.context().flags.hex ? HexBytes(change.key) : QuoteForTerminal(change.key)) +
-           (change.head.has_lost_lease ? " (its lease has ended)" : "") +
-           (change.head.kind == KeyChange::kLeased ? " (it has a live lease)" : "");
-  }
-
   [[nodiscard]] Fault PrintLeasedKeys() const {
     if (plan_.changes.counts()[KeyChange::kLeased] == 0) return {};
     return plan_.changes.ForEach([&](const KeyChange& change) {
-      if (change.head.kind == KeyChange::kLeased) Say(FormatChange(change));
+      if (change.head.kind == KeyChange::kLeased) Say(FormatChange(client_.context(), change));
       return Fault{};
     });
   }
@@ -303,25 +284,10 @@ class Rewinder {
         (time_us_ == 0 ? "" : " (" + FormatTimeUs(time_us_) + ")") +
         (is_from_backups_ ? " from the backups" : " from the store's history") +
         (scope.to_prefix == scope.prefix ? ":" : ", writing to " + NamePrefix(scope.to_prefix) + ":"));
-    ChangeCounts seen = {};
-    uint64_t hidden = 0;
     // These keys are all listed, so they come first and cannot push the changes off the screen.
     Fault fault = PrintLeasedKeys();
+    if (fault.code == kOk) fault = PrintChanges(client_.context(), plan_, flags_.is_dry_run);
     if (fault.code != kOk) return fault;
-    fault = plan_.changes.ForEach([&](const KeyChange& change) {
-      if (change.head.kind == KeyChange::kLeased) return Fault{};
-      if (++seen[change.head.kind] > kPreviewKeysMax && !flags_.is_dry_run) {
-        ++hidden;
-      } else {
-        Say(FormatChange(change));
-      }
-      return Fault{};
-    });
-    if (fault.code != kOk) return fault;
-    if (hidden != 0) Say("  ... and " + std::to_string(hidden) + " more. --dry-run lists all keys.");
-    Say(std::to_string(seen[KeyChange::kCreate]) + " to create, " + std::to_string(seen[KeyChange::kChange]) +
-        " to change, " + std::to_string(seen[KeyChange::kDelete]) + " to delete, " +
-        std::to_string(plan_.unchanged_keys) + " unchanged.");
     if (const uint64_t count = plan_.changes.counts()[KeyChange::kLeased]; count != 0) {
       Say(CountKeys(count) +
           " with a live lease will be skipped. A running client may rely on such a key, as on a lock.");
@@ -344,27 +310,12 @@ class Rewinder {
       Say(std::string("Warning: at that revision, no key had this prefix") +
           (scope.selection.IsEverything() ? "." : " and was selected."));
     }
-    if (IsKubernetes() && seen[KeyChange::kCreate] != 0) {
+    if (IsKubernetes() && plan_.changes.counts()[KeyChange::kCreate] != 0) {
       Say("Warning: stop kube-controller-manager until the rewind has ended. Otherwise its garbage collector "
           "can delete "
           "restored objects, such as volume claims and secrets.");
     }
     return {};
-  }
-
-  [[nodiscard]] Fault Confirm() const {
-    std::fflush(stdout);
-    if (flags_.is_confirmed) return {};
-    std::fputs("Write these changes? [y/N] ", stderr);
-    std::string answer;
-    const bool has_answer = ReadInputLine(&answer);
-    if (::isatty(STDIN_FILENO) == 0 || !has_answer) std::fputs("\n", stderr);
-    absl::AsciiStrToLower(&answer);
-    if (answer == "y" || answer == "yes") return {};
-    return {kError,
-            has_answer
-                ? "canceled. Nothing was written"
-                : "standard input has no answer, so nothing was written. Add --yes to skip the question"};
   }
 
   Fault Write() {
@@ -423,20 +374,13 @@ class Rewinder {
   }
 
   void PrintSummaryJson() const {
-    const auto to_json = [](const ChangeCounts& counts) {
-      Json json;
-      for (const auto kind : {KeyChange::kCreate, KeyChange::kChange, KeyChange::kDelete}) {
-        json[kChangeVerbs[kind]] = counts[kind];
-      }
-      return json;
-    };
     std::set<std::string> closed = plan_.closed_prefixes;
     closed.insert(result_.closed_prefixes.begin(), result_.closed_prefixes.end());
     PrintJson({{"revision", revision_},
                {"source", is_from_backups_ ? "backups" : "history"},
                {"previous_revision", header_.revision()},
-               {"planned", to_json(plan_.changes.counts())},
-               {"written", to_json(result_.written)},
+               {"planned", FormatCountsJson(plan_.changes.counts())},
+               {"written", FormatCountsJson(result_.written)},
                {"unchanged", plan_.unchanged_keys},
                {"ended_leases", plan_.lost_leases + result_.ended_leases},
                {"live_leases", plan_.changes.counts()[KeyChange::kLeased]},
@@ -451,7 +395,7 @@ class Rewinder {
   int64_t revision_ = 0;
   bool is_from_backups_ = false;
   etcdserverpb::ResponseHeader header_;  // The cluster before the rewind.
-  std::optional<DeletionWatch> deletions_;
+  std::optional<ChangeWatch> deletions_;
   RewindPlan plan_;
   RewindResult result_;
 };

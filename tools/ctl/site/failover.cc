@@ -12,7 +12,6 @@
 #include <string>
 #include <utility>
 
-#include "backup/read/point_in_time.h"
 #include "output/json.h"
 #include "output/output.h"
 #include "site/member_survey.h"
@@ -21,8 +20,6 @@
 namespace keyway::ctl {
 namespace {
 
-// Members need a few election timeouts to notice that a silent site is gone.
-constexpr std::chrono::seconds kOutageNoticeLimit{4};
 // After a longer question or stall, the command looks for the primary site again, which can take a timeout.
 constexpr std::chrono::seconds kOutageEvidenceAgeMax{5};
 
@@ -71,7 +68,7 @@ class SiteFailover {
   [[nodiscard]] SurveyedMembers SelectOwn(Predicate is_wanted) const {
     return survey_.Select([&](const SurveyedMember& one) { return one.site == site_ && is_wanted(one); });
   }
-  static bool IsReady(const SurveyedMember& one) { return one.error.empty() && !one.status.is_fenced(); }
+  static bool IsReady(const SurveyedMember& one) { return one.is_ready(); }
   static bool IsBusy(const SurveyedMember& one) { return one.is_busy; }
   [[nodiscard]] SurveyedMembers ListReady() const { return SelectOwn(IsReady); }
   bool WaitUntil(std::chrono::nanoseconds limit, const std::function<bool()>& is_done) {
@@ -88,11 +85,8 @@ class SiteFailover {
   }
 
   [[nodiscard]] bool IsConnectedToSite(const SurveyedMember& member) const {
-    return std::ranges::any_of(ListReady(), [&](const SurveyedMember& own) {
-      return std::ranges::any_of(own.status.members(), [&](const keywaypb::FailoverMember& peer) {
-        return peer.is_reachable() && peer.member().id() == member.id;
-      });
-    });
+    return std::ranges::any_of(ListReady(),
+                               [&](const SurveyedMember& own) { return own.Reaches(member.id); });
   }
 
   // A leader within the site belongs to an interrupted failover that is still under way.
@@ -106,21 +100,10 @@ class SiteFailover {
     });
   }
 
-  // A member refuses a failover while this holds, and may notice the loss of the other voters after that of the leader.
-  static bool ReachesQuorum(const SurveyedMember& own) {
-    size_t voters = 0, reached = 0;
-    for (const keywaypb::FailoverMember& peer : own.status.members()) {
-      if (peer.member().islearner()) continue;
-      ++voters;
-      if (peer.is_reachable() || peer.member().id() == own.id) ++reached;
-    }
-    return 2 * reached > voters;
-  }
-
   int CheckPrimaryIsGone() {
     if (flags_.is_forced || std::ranges::none_of(ListReachablePrimaries(), &SurveyedMember::is_running)) {
       WaitUntil(kOutageNoticeLimit,
-                [this] { return ListReachablePrimaries().empty() && !ReachesQuorum(FindCandidate()); });
+                [this] { return ListReachablePrimaries().empty() && !FindCandidate().ReachesQuorum(); });
     }
     const SurveyedMembers reachable = ListReachablePrimaries();
     if (reachable.empty()) return kOk;
@@ -156,31 +139,22 @@ class SiteFailover {
     if (2 * present <= count) {
       return Refuse("a failover needs a majority of the " + std::to_string(count) + " members of site " +
                     site_ + ", and only " + std::to_string(present) + " can take part" + errors +
-                    ". Start the others. If they are lost, use `keywayctl member recover`");
+                    ". Start the others. If they are lost, use `keywayctl cluster recover`");
     }
     return FindCandidate().id != 0 ? kOk : Refuse("no member of site " + site_ + " has intact data");
   }
 
-  [[nodiscard]] SurveyedMember FindCandidate() const {
-    SurveyedMember best;
-    for (const SurveyedMember& one : ListReady()) {
-      if (one.status.has_data() && (best.id == 0 || best.IsBehind(one))) best = one;
-    }
-    return best;
-  }
+  [[nodiscard]] SurveyedMember FindCandidate() const { return FindMostAdvanced(ListReady()); }
 
   void PrintPlan() const {
     const SurveyedMember candidate = FindCandidate();
-    const auto time_ms = static_cast<int64_t>(candidate.status.complete_until_us() / 1000);
-    const std::chrono::seconds age((std::max<int64_t>(ReadWallClockMs() - time_ms, 0) / 1000) + 1);
     const std::string outage =
         survey_.primary_site() == site_
             ? "Site " + site_ + " is primary, but has no quorum without site " + FindOldSite()
             : "The primary site is unreachable";
     Say(outage + ". The most advanced member of site " + site_ + " is " + candidate.name + ".");
     Say("Last replicated revision: " + std::to_string(candidate.revision()));
-    Say("Last replicated time:     " +
-        (time_ms == 0 ? "unknown" : FormatPointInTime(time_ms) + " (" + Duration(age) + " ago)"));
+    Say("Last replicated time:     " + candidate.DescribeCompleteTime());
     Say("Later writes of the primary site will be missing, and all clients must list their keys again.");
     Say("If the primary site is only cut off, it keeps serving until it reaches this site. Stop it if you "
         "can.");
@@ -209,20 +183,9 @@ class SiteFailover {
                     " is no longer available with the data shown above, so more writes would be lost. " +
                     "Start it, or run the command again to see the new revision and time");
     }
-    keywaypb::FailoverResponse response;
     std::string error;
-    // The member itself refuses while it reaches the primary site. It cannot tell a later outage from the confirmed one.
     bool is_sent = false;
-    const auto is_same_outage = [&] {
-      keywaypb::FailoverResponse now;
-      std::string ignored;
-      is_sent =
-          survey_.Ask(candidate.endpoint, keywaypb::FailoverRequest::STATUS, 0, &now, &ignored) == kOk &&
-          now.epoch() == candidate.status.epoch() && now.header().revision() >= planned.revision();
-      return is_sent;
-    };
-    const int code = survey_.Ask(candidate.endpoint, keywaypb::FailoverRequest::PROMOTE, 0, &response, &error,
-                                 is_same_outage);
+    const int code = survey_.Promote(candidate, planned.revision(), {}, &error, &is_sent);
     if (code == kOk) return Finish(/*is_new=*/true);
     WaitUntil({}, [] { return true; });
     // Another run may have finished first, or only the response was lost.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The commands for the loss of the primary site, and for its return.
+// The commands for the loss of the primary site or of a majority, and for their return.
 #pragma once
 
 #include "cli/command.h"
@@ -9,6 +9,7 @@
 namespace keyway::ctl {
 
 void AddSiteFailoverCommand(Command* site, const Context* context);
+void AddClusterRecoverCommand(Command* cluster, const Context* context);
 void AddSiteRejoinCommand(Command* site, const Context* context);
 void AddSiteCatchUpCommand(Command* site, const Context* context);
 

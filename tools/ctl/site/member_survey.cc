@@ -10,6 +10,7 @@
 #include <tuple>
 #include <utility>
 
+#include "backup/read/point_in_time.h"
 #include "cli/password.h"
 #include "client/guarded_call.h"
 #include "keyway/text_file.hpp"
@@ -27,6 +28,37 @@ constexpr std::chrono::milliseconds kSurveyPause{100};
 bool SurveyedMember::IsBehind(const SurveyedMember& other) const {
   return std::tuple(status.last_term(), status.last_index(), revision()) <
          std::tuple(other.status.last_term(), other.status.last_index(), other.revision());
+}
+
+bool SurveyedMember::ReachesQuorum() const {
+  size_t voters = 0;
+  size_t reached = 0;
+  for (const keywaypb::FailoverMember& peer : status.members()) {
+    if (peer.member().islearner()) continue;
+    ++voters;
+    if (peer.is_reachable() || peer.member().id() == id) ++reached;
+  }
+  return 2 * reached > voters;
+}
+
+bool SurveyedMember::Reaches(uint64_t member) const {
+  return std::ranges::any_of(status.members(), [member](const keywaypb::FailoverMember& peer) {
+    return peer.is_reachable() && peer.member().id() == member;
+  });
+}
+
+std::string SurveyedMember::DescribeCompleteTime() const {
+  const auto time_ms = static_cast<int64_t>(status.complete_until_us() / 1000);
+  const std::chrono::seconds age((std::max<int64_t>(ReadWallClockMs() - time_ms, 0) / 1000) + 1);
+  return time_ms == 0 ? "unknown" : FormatPointInTime(time_ms) + " (" + Duration(age) + " ago)";
+}
+
+SurveyedMember FindMostAdvanced(const SurveyedMembers& members) {
+  SurveyedMember best;
+  for (const SurveyedMember& one : members) {
+    if (one.status.has_data() && (best.id == 0 || best.IsBehind(one))) best = one;
+  }
+  return best;
 }
 
 MemberSurvey::Reply MemberSurvey::Call(const std::string& endpoint, keywaypb::FailoverRequest request,
@@ -53,6 +85,7 @@ MemberSurvey::Reply MemberSurvey::Call(const std::string& endpoint, keywaypb::Fa
   const RpcStatus& status = client.status();
   reply.is_running =
       status.origin != RpcStatus::Origin::kNoEndpoint && status.code != RpcStatus::kDeadlineExceeded;
+  reply.is_slow = status.origin != RpcStatus::Origin::kNoEndpoint && !reply.is_running;
   if (reply.code == kOk) return reply;
   reply.is_denied = status.code == RpcStatus::kUnauthenticated ||
                     status.code == RpcStatus::kPermissionDenied || status.detail() == KW_DETAIL_AUTH_FAILED ||
@@ -80,6 +113,22 @@ int MemberSurvey::Ask(const std::string& endpoint, keywaypb::FailoverRequest::Ac
   request.set_revision(revision);
   Reply reply = CallWithAnyUser(endpoint, request, may_send);
   *response = std::move(reply.status);
+  *error = std::move(reply.error);
+  return reply.code;
+}
+
+// The member itself refuses while it reaches a quorum. It cannot tell a later outage from the confirmed one.
+int MemberSurvey::Promote(const SurveyedMember& candidate, int64_t revision,
+                          const std::vector<uint64_t>& voters, std::string* error, bool* is_sent) const {
+  keywaypb::FailoverRequest request;
+  request.set_action(voters.empty() ? keywaypb::FailoverRequest::PROMOTE
+                                    : keywaypb::FailoverRequest::RECOVER);
+  request.mutable_voters()->Add(voters.begin(), voters.end());
+  Reply reply = CallWithAnyUser(candidate.endpoint, request, [&] {
+    const Reply now = CallWithAnyUser(candidate.endpoint, {});
+    return *is_sent = now.code == kOk && now.status.epoch() == candidate.status.epoch() &&
+                      now.status.header().revision() >= revision;
+  });
   *error = std::move(reply.error);
   return reply.code;
 }
@@ -136,6 +185,7 @@ void MemberSurvey::AddMember(const keywaypb::FailoverMember& listed, bool is_rem
     member.endpoint = endpoint;
     member.is_running = reply.is_running;
     member.is_busy = reply.is_running && reply.code == kBadConnection;
+    member.is_slow = reply.is_slow;
     member.is_denied = reply.is_denied;
     member.error = reply.error;
     member.status = reply.status;
@@ -256,7 +306,7 @@ int MemberSurvey::CheckSite(const std::string& site) const {
   sites.erase("");
   if (sites.contains(site)) return kOk;
   if (sites.empty())
-    return Fail(kError, "the cluster has no sites. To recover it, use `keywayctl member recover`");
+    return Fail(kError, "the cluster has no sites. To recover it, use `keywayctl cluster recover`");
   const std::string names = Joined(sites, ", ");
   return Fail(kError, "the cluster has no site " + Quoted(site) + ". Its sites are: " + names);
 }

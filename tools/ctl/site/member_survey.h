@@ -20,6 +20,13 @@ struct SurveyedMember {
   [[nodiscard]] int64_t revision() const { return status.header().revision(); }
   // Returns whether this member's log is older than the other's, by Raft's election restriction.
   [[nodiscard]] bool IsBehind(const SurveyedMember& other) const;
+  [[nodiscard]] bool is_ready() const { return error.empty() && !status.is_fenced(); }
+  // Returns whether it is connected to a majority of the voters. It refuses a failover while that holds, and may notice the loss
+  // of the other voters after that of the leader.
+  [[nodiscard]] bool ReachesQuorum() const;
+  [[nodiscard]] bool Reaches(uint64_t member) const;
+  // Returns the time up to which it has all writes, and how long ago that was, or "unknown".
+  [[nodiscard]] std::string DescribeCompleteTime() const;
 
   uint64_t id = 0;
   std::string name, site, endpoint;
@@ -28,6 +35,7 @@ struct SurveyedMember {
   bool is_busy = false;     // It has asked for a later attempt.
   bool is_denied = false;   // It has refused the credentials.
   bool is_running = false;  // It has responded, perhaps with an error.
+  bool is_slow = false;     // It has accepted the connection, but not responded in time.
   std::string error;        // If it is empty, `status` is valid.
   keywaypb::FailoverResponse status;
 };
@@ -54,6 +62,10 @@ class MemberSurvey {
   int Ask(const std::string& endpoint, keywaypb::FailoverRequest::Action action, int64_t revision,
           keywaypb::FailoverResponse* response, std::string* error,
           const std::function<bool()>& may_send = {}) const;
+  // Lets `candidate` stand for election, unless its epoch has changed or it lacks `revision`. With `voters`, this is a
+  // recovery, and otherwise the failover of its site. `*is_sent` tells whether the request may have had an effect.
+  int Promote(const SurveyedMember& candidate, int64_t revision, const std::vector<uint64_t>& voters,
+              std::string* error, bool* is_sent) const;
 
   // Returns the members that have started, according to the most advanced member that has answered.
   [[nodiscard]] const SurveyedMembers& members() const { return members_; }
@@ -76,7 +88,7 @@ class MemberSurvey {
   };
   struct Reply {
     int code = kOk;
-    bool is_running = false, is_denied = false, uses_fallback = false;
+    bool is_running = false, is_slow = false, is_denied = false, uses_fallback = false;
     std::string error;
     keywaypb::FailoverResponse status;
   };
@@ -100,6 +112,11 @@ class MemberSurvey {
   SurveyedMembers members_;
 };
 
+// Members need a few election timeouts to notice that silent peers are gone.
+inline constexpr std::chrono::seconds kOutageNoticeLimit{4};
+
+// Returns the most advanced member with intact data. Its ID is 0 if there is none.
+SurveyedMember FindMostAdvanced(const SurveyedMembers& members);
 std::string JoinMemberNames(const SurveyedMembers& members);
 // Asks on the terminal, and returns whether the answer is "yes".
 bool AskForYes(const std::string& question);

@@ -80,6 +80,7 @@ class SiteRejoin {
       return IsFollowing(one) || (one.is_removed && !IsFenced(one)) ||
              std::ranges::count(fenced, one.id, &SurveyedMember::id) == 0;
     });
+    for (const SurveyedMember& member : fenced) PromoteReturnedVoter(member);
     return Finish(fenced);
   }
 
@@ -185,6 +186,30 @@ class SiteRejoin {
       return kOk;
     }
     return Fail(code, member.name + " did not rejoin: " + error + ". Run the command again");
+  }
+
+  // After `cluster recover`, a voter of the primary site gets its vote back. The leader refuses until it has caught up.
+  void PromoteReturnedVoter(const SurveyedMember& fenced) {
+    const bool was_voter =
+        std::ranges::any_of(fenced.status.members(), [&fenced](const keywaypb::FailoverMember& one) {
+          return one.member().id() == fenced.id && !one.member().islearner();
+        });
+    if (!was_voter || fenced.is_removed || fenced.site != survey_.primary_site()) return;
+    const auto is_fenced_one = [&fenced](const SurveyedMember& one) { return one.id == fenced.id; };
+    etcdserverpb::MemberPromoteRequest request;
+    request.set_id(fenced.id);
+    const bool is_promoted = survey_.RepeatUntil(context_.command_timeout, &SurveyedMember::is_running, [&] {
+      const SurveyedMembers own = survey_.Select(is_fenced_one);
+      if (own.empty() || own.front().is_voter) return !own.empty();
+      const SurveyedMember* const leader = survey_.FindLeader();
+      etcdserverpb::MemberPromoteResponse ignored;
+      if (leader != nullptr && IsFollowing(own.front()))
+        Client(context_, {leader->endpoint}).Call(kMemberPromote, request, &ignored);
+      return false;
+    });
+    Say(is_promoted ? fenced.name + " is a voter again."
+                    : "When " + fenced.name + " has caught up, run `keywayctl member promote " +
+                          HexId(fenced.id) + "`.");
   }
 
   [[nodiscard]] bool IsPromotedSiteLed() const {
@@ -325,7 +350,7 @@ class SiteRejoin {
 void AddSiteRejoinCommand(Command* site, const Context* context) {
   auto flags = std::make_shared<RejoinFlags>();
   Command* const rejoin =
-      site->Add("rejoin [site]", "Save the unreplicated writes of a fenced site, and make it a standby",
+      site->Add("rejoin [site]", "Save the unreplicated writes of fenced members, and bring them back",
                 [=](const Arguments& arguments) {
                   if (arguments.size() > 1)
                     return Fail(kBadArguments, "site rejoin command accepts at most one site name");

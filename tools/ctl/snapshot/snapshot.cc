@@ -438,6 +438,10 @@ int RunHashKv(const Context& context, const std::string& name, int64_t revision,
 
 }  // namespace
 
+int SaveCurrentSnapshot(const Context& context, const std::string& file, const std::string& base, bool allows_clear_text) {
+  return RunSave(context, {.file = file, .base = base, .is_quiet = true, .output = {.allows_clear_text = allows_clear_text}});
+}
+
 int SaveSnapshot(const Context& context, const std::string& file, const kw_keys* maybe_keys) {
   SaveFlags flags;
   flags.maybe_keys = maybe_keys;

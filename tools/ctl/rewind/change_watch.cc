@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "rewind/deletion_watch.h"
+#include "rewind/change_watch.h"
 
 #include <algorithm>
 #include <chrono>
@@ -15,15 +15,16 @@ constexpr int64_t kProgressResponseWatchId = -1;
 
 }  // namespace
 
-DeletionWatch::DeletionWatch(Client* client, const std::string& prefix, int64_t revision) : client_(client) {
+ChangeWatch::ChangeWatch(Client* client, const std::string& prefix, int64_t revision, bool includes_puts)
+    : client_(client) {
   const etcdserverpb::RangeRequest range = MakePrefixRange(prefix);
   create_.set_key(range.key());
   create_.set_range_end(range.range_end());
   create_.set_start_revision(revision);
-  create_.add_filters(etcdserverpb::WatchCreateRequest::NOPUT);
+  if (!includes_puts) create_.add_filters(etcdserverpb::WatchCreateRequest::NOPUT);
 }
 
-int DeletionWatch::CatchUp(int64_t revision, int64_t own_revision) {
+int ChangeWatch::CatchUp(int64_t revision, int64_t own_revision) {
   if (create_.start_revision() > revision) return kOk;
   etcdserverpb::WatchRequest request;
   const bool is_new_stream = stream_ == nullptr;
@@ -53,7 +54,7 @@ int DeletionWatch::CatchUp(int64_t revision, int64_t own_revision) {
     } else if (response.canceled()) {
       // A member also cancels a running watch when it stops. Only the refusal of a new watch is final.
       return Abandon({is_new_stream ? RpcStatus::kFailedPrecondition : RpcStatus::kUnavailable,
-                      "cannot watch for concurrent deletions: " + response.cancel_reason()});
+                      "cannot watch for concurrent changes: " + response.cancel_reason()});
     } else {
       Record(response, own_revision);
     }
@@ -61,22 +62,24 @@ int DeletionWatch::CatchUp(int64_t revision, int64_t own_revision) {
   return kOk;
 }
 
-int64_t DeletionWatch::FindLastDeletion(const std::string& key) const {
-  const auto found = last_deletions_.find(key);
-  return found == last_deletions_.end() ? 0 : found->second;
+int64_t ChangeWatch::FindLastDeletion(const std::string& key) const {
+  const auto found = changes_.find(key);
+  return found == changes_.end() || !found->second.is_deletion ? 0 : found->second.revision;
 }
 
-void DeletionWatch::Record(const etcdserverpb::WatchResponse& response, int64_t own_revision) {
+void ChangeWatch::Record(const etcdserverpb::WatchResponse& response, int64_t own_revision) {
   const bool is_progress = !response.created() && response.watch_id() == kProgressResponseWatchId;
   int64_t complete_revision = is_progress ? response.header().revision() : 0;
   for (const mvccpb::Event& event : response.events()) {
     complete_revision = event.kv().mod_revision();
-    if (complete_revision != own_revision) last_deletions_[event.kv().key()] = complete_revision;
+    if (complete_revision == own_revision) continue;
+    changes_[event.kv().key()] = {complete_revision, event.kv().lease(),
+                                  event.type() == mvccpb::Event::DELETE};
   }
   create_.set_start_revision(std::max(create_.start_revision(), complete_revision + 1));
 }
 
-int DeletionWatch::Abandon(const RpcStatus& status) {
+int ChangeWatch::Abandon(const RpcStatus& status) {
   stream_ = nullptr;
   return client_->Keep(status);
 }

@@ -10,20 +10,27 @@
 
 namespace keyway::ctl {
 
-// Records the keys that other clients delete under a prefix. A transaction cannot tell a key that has stayed absent from
-// one that was written and deleted again, so a rewind needs this history. The class belongs to the client's thread.
-class DeletionWatch {
+// Records the keys that other clients change under a prefix after a plan has begun. A rewind needs only the deletions,
+// because a transaction cannot tell a key that has stayed absent from one that was written and deleted again. The class
+// belongs to the client's thread.
+class ChangeWatch {
  public:
-  // Records the deletions from `revision` on. The stream is opened by the first CatchUp(). While it stays open and
-  // current, a compaction does not affect it.
-  DeletionWatch(Client* client, const std::string& prefix, int64_t revision);
+  struct LastChange {
+    int64_t revision = 0, lease = 0;
+    bool is_deletion = false;
+  };
 
-  // Receives all deletions up to `revision`, and ignores those of `own_revision`. It makes one attempt within
+  // Records the changes from `revision` on. The stream is opened by the first CatchUp(). While it stays open and
+  // current, a compaction does not affect it.
+  ChangeWatch(Client* client, const std::string& prefix, int64_t revision, bool includes_puts = false);
+
+  // Receives all changes up to `revision`, and ignores those of `own_revision`. It makes one attempt within
   // --command-timeout, and returns an exit code like Client::Call(). The client must be connected.
   int CatchUp(int64_t revision, int64_t own_revision = 0);
   // Returns the revision of the key's last known deletion, or 0.
   [[nodiscard]] int64_t FindLastDeletion(const std::string& key) const;
-  // Returns whether a compaction has removed deletions before they were received. CatchUp() then always fails.
+  [[nodiscard]] const std::unordered_map<std::string, LastChange>& changes() const { return changes_; }
+  // Returns whether a compaction has removed changes before they were received. CatchUp() then always fails.
   [[nodiscard]] bool is_compacted() const { return is_compacted_; }
 
  private:
@@ -34,7 +41,7 @@ class DeletionWatch {
   Client* const client_;
   etcdserverpb::WatchCreateRequest create_;  // Its start revision is the first one that may be missing.
   std::unique_ptr<Rpc> stream_;
-  std::unordered_map<std::string, int64_t> last_deletions_;
+  std::unordered_map<std::string, LastChange> changes_;
   bool is_compacted_ = false;
 };
 
