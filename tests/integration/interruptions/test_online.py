@@ -1,77 +1,39 @@
 # SPDX-License-Identifier: Apache-2.0
 """Suspends each online procedure at each step, lets a second run finish, and resumes the first."""
 
-import contextlib
-import dataclasses
-import pathlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from harness import paths, peers
-from harness.background import Background
+from harness import peers
 from harness.client import rpc
 from harness.cluster import wait_settled, wait_until
 from harness.ctl import run_ctl
 from harness.migration_pair import MigrationPair
 from harness.sites import TwoSites, list_voters
+from harness.suspended_procedures import (
+    READS,
+    Procedure,
+    Scene,
+    Stage,
+    check_point,
+    list_points,
+    name_failover_action,
+    read_pairs,
+    record_steps,
+    resume_first_run,
+    start_first_run,
+)
 from harness.suspension import Suspension
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("keyway_only")]
 
 ROLE_PREFIX = "keyway-migration-"
 OWN_LEASE_PREFIX, WRITER_LOCK, CUTOVER_LOCK = 0x6B7780, 1, 2
-# Renewals change no state. Any other method counts as a change, so a new one cannot go unnoticed.
-READS = {"Range", "Watch", "HashKV", "Snapshot", "Status", "MemberList", "ClusterVersion", "InspectCluster"}
-READS |= {
-    "LeaseLeases",
-    "LeaseTimeToLive",
-    "LeaseKeepAlive",
-    "WhoAmI",
-    "ListSettings",
-    "ListQuotas",
-    "ListLimits",
-    "ListClosedPrefixes",
-}
-READS |= {"AuthStatus", "UserList", "UserGet", "RoleList", "RoleGet"}
 FORWARD, BACK = ("cutover", "--yes"), ("cutover", "--yes", "--back")
 TAKE_OVER = (*BACK, "--accept-loss", "--bump-revision=20")
 END = ("end", "--yes")
-
-
-@dataclasses.dataclass
-class Stage:
-    """The fixtures that the scenes need."""
-
-    make_cluster: Any
-    need: Any
-    label: str
-    folder: pathlib.Path
-    cleanup: contextlib.ExitStack
-
-
-class Scene:
-    """The clusters of one procedure. Each second run is a method, which also lets clients write afterwards."""
-
-    point = ("", "")  # The step and the moment of the suspension.
-
-    def name_step(self, node: Any, method: str, request: bytes) -> str | None:
-        raise NotImplementedError
-
-    def make_arguments(self, add_proxy: Callable[[Any], str]) -> list[str]:
-        raise NotImplementedError
-
-    def check_safety(self) -> None:
-        """Runs after the delayed request has arrived, and again after the first run has exited."""
-        raise NotImplementedError
-
-    def check_outcome(self, code: int, output: str) -> None:
-        raise NotImplementedError
-
-
-def read_pairs(node: Any) -> dict[bytes, tuple[bytes, int]]:
-    return {pair.key: (pair.value, pair.mod_revision) for pair in node.client.prefix(b"app/")}
 
 
 class Migration(Scene):
@@ -241,8 +203,7 @@ class LostSite(Scene):
     def name_step(self, node: Any, method: str, request: bytes) -> str | None:
         if method in READS:
             return None
-        action = request[1] if request.startswith(b"\x08") else 0
-        return f"{node.site}:{('status', 'promote', 'read', 'rejoin')[action]}"
+        return f"{node.site}:{name_failover_action(request)}"
 
     def fail_over(self) -> None:
         run_ctl([self.west], "site", "failover", "west", "--yes")
@@ -357,14 +318,6 @@ class Rewind(Numbering, Scene):
         assert code == 0 or (self.has_conflict and "another client changed" in output)
 
 
-@dataclasses.dataclass
-class Procedure:
-    make_scene: Callable[[Stage], Scene]
-    steps: str
-    # For each second run, the first step at which it has an effect.
-    second_runs: dict[str, str | None]
-
-
 TABLE = {
     "cutover": Procedure(
         lambda stage: Migration(stage, FORWARD),
@@ -417,66 +370,15 @@ CI_SAMPLE = {
 }
 
 
-def list_points() -> list[Any]:
-    points = list(EXTRA_POINTS)
-    for name, procedure in TABLE.items():
-        steps = procedure.steps.split()
-        for second, first_step in procedure.second_runs.items():
-            for step in steps[steps.index(first_step or steps[0]) :]:
-                points += [(name, step, moment, second) for moment in ("in-flight", "applied")]
-    assert set(points) >= CI_SAMPLE
-    return [
-        pytest.param(*point, id=",".join(point), marks=() if point in CI_SAMPLE else pytest.mark.release)
-        for point in points
-    ]
-
-
-@pytest.fixture
-def stage(make_cluster: Any, need: Any, label: str, tmp_path: pathlib.Path) -> Iterator[Stage]:
-    with contextlib.ExitStack() as cleanup:
-        yield Stage(make_cluster, need, label, tmp_path, cleanup)
-
-
-def start_first_run(stage: Stage, scene: Scene, suspension: Suspension) -> Background:
-    arguments = scene.make_arguments(stage.cleanup.enter_context(suspension).add_proxy)
-    return stage.cleanup.enter_context(Background(stage.folder / "first", [paths.KEYWAYCTL, *arguments]))
-
-
-def resume_first_run(suspension: Suspension, command: Background) -> tuple[int, str]:
-    code = suspension.resume()
-    output = command.out.read_text() + command.err.read_text()
-    print(f"The first run has exited with {code}:\n{output}")
-    assert code >= 0
-    return code, output
-
-
-@pytest.mark.parametrize(("name", "step", "moment", "second"), list_points())
+@pytest.mark.parametrize(("name", "step", "moment", "second"), list_points(TABLE, EXTRA_POINTS, CI_SAMPLE))
 def test_resume(stage: Stage, name: str, step: str, moment: str, second: str) -> None:
-    scene = TABLE[name].make_scene(stage)
-    scene.point = (step, moment)
-    suspension = Suspension(scene.name_step, step, keeps_request=moment == "in-flight")
-    first = start_first_run(stage, scene, suspension)
-    suspension.wait_until_suspended(first)
-
-    getattr(scene, second)()
-
-    suspension.deliver()
-    scene.check_safety()
-    code, output = resume_first_run(suspension, first)
-    scene.check_safety()
-    scene.check_outcome(code, output)
+    check_point(stage, TABLE[name], step, moment, second)
 
 
 @pytest.mark.release
 @pytest.mark.parametrize("name", TABLE)
 def test_the_table_has_every_step(stage: Stage, name: str) -> None:
-    scene = TABLE[name].make_scene(stage)
-    suspension = Suspension(scene.name_step, step=None)
-    command = start_first_run(stage, scene, suspension)
-
-    assert command.wait() == 0, command.err.read_text()
-
-    assert suspension.seen_steps == set(TABLE[name].steps.split())
+    assert record_steps(stage, TABLE[name]) == set(TABLE[name].steps.split())
 
 
 def test_a_cutover_that_has_lost_its_lock_to_nobody_reopens_the_source(stage: Stage) -> None:
