@@ -95,7 +95,8 @@ backup:
   # least 7 days unless keep is below 28.
   retention: ""
 
-# The data of a new cluster. A cluster that has data ignores these values.
+# The data of a new cluster. A cluster that has data ignores these values, so run `keywayctl restore` in one of its pods.
+# A new cluster waits for that command if the destination in `backup` has data that the cluster lacks.
 restore:
   # One folder of backups, or a full backup and its incremental backups in order. Each is an s3:// URL, or a path
   # relative to existingClaim.
