@@ -17,6 +17,9 @@ from harness.launcher import KEYWAY_ETCD, Launched
 from harness.manual import read_blocks, read_commands
 
 BACKUP_PAGE = "docs/operate/backup.md"
+RECOVERY_PAGE = "docs/operate/disaster-recovery.md"
+OFFLINE_PAGE = "docs/operate/offline-recovery.md"
+OFFLINE_RESTORE = f"{OFFLINE_PAGE}#Restore a backup"
 
 
 @dataclasses.dataclass
@@ -103,9 +106,12 @@ class Setup:
     def launch(self, host: Host) -> Launched:
         return Launched(host.folder / "keyway.log", ["--config", str(host.config)], program=paths.KEYWAYD)
 
-    def start(self, *hosts: Host) -> None:
+    def start_without_waiting(self, *hosts: Host) -> None:
         for host in hosts:
             host.server = self.launch(host)
+
+    def start(self, *hosts: Host) -> None:
+        self.start_without_waiting(*hosts)
         for host in hosts:
             assert host.server is not None
             host.server.wait_ready()

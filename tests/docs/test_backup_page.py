@@ -7,6 +7,7 @@ import subprocess
 from harness import peers
 from harness.cluster import wait_until
 from harness.manual import read_blocks
+from setups import OFFLINE_RESTORE
 
 
 def move_from_etcd(machine, need):
@@ -94,7 +95,7 @@ def test_every_command_of_the_page_about_migration_works(follow, need):
 
 
 def test_every_command_of_the_page_about_backups_works(follow):
-    machine = follow("docs/operate/backup.md", lines_only=True)
+    machine = follow("docs/operate/backup.md", OFFLINE_RESTORE, lines_only=True)
     prepare_for_restore(machine)
     machine.sh("systemctl restart keyway")
     machine.run("keywayctl snapshot save full.db")
@@ -112,6 +113,11 @@ def test_every_command_of_the_page_about_backups_works(follow):
         machine.run(command)
     assert machine.sh("keywayctl get day") == "day\ntuesday\n"
     assert machine.sh("stat --format=%U /var/lib/keyway/*/removed-1") == "keyway\nkeyway\n"
+
+    machine.sh("keywayctl put day thursday")
+    assert "Nothing was written" in machine.run("keywayctl restore")
+    assert "To undo it, run" in machine.run("keywayctl restore", "--yes")
+    assert machine.sh("keywayctl get day") == "day\ntuesday\n"
     machine.page.check_all_were_taken()
 
 

@@ -17,7 +17,8 @@ RUN_PAGES = ["README.md", "docs/start/install.md", "docs/start/cluster.md", "doc
              "docs/start/cluster-without-tls.md", "docs/operate/standby-drill.md",
              "docs/operate/tls.md", "docs/operate/settings.md",
              *(f"docs/operate/{name}.md"
-               for name in ("members", "disaster-recovery", "storage-engines", "backup", "keywayctl"))]  # fmt: skip
+               for name in ("members", "disaster-recovery", "offline-recovery", "storage-engines", "backup",
+                            "keywayctl"))]  # fmt: skip
 # The others. $other is a second node; `shows TEXT COMMAND` ends a command that goes on, after that text.
 SCRIPT = """
 shows() {

@@ -10,7 +10,11 @@ from harness.doctor import MACHINE_FINDINGS
 from harness.manual import read_blocks, read_steps
 
 CLUSTER = "docs/start/cluster-without-tls.md"
-RECOVERY = "docs/operate/disaster-recovery.md"
+RECOVERY = (
+    "docs/operate/offline-recovery.md#Recover from a lost majority",
+    "docs/operate/offline-recovery.md#Recover from damaged data",
+    "docs/operate/disaster-recovery.md#Two clusters",
+)
 STORE = "/var/lib/keyway"
 RETRY = {"before": "until", "more": "; do sleep 0.1; done"}
 # The member IDs in the pages' examples.
@@ -91,7 +95,7 @@ def test_the_packaged_node_changes_its_peer_url_and_gets_a_second_member(follow)
 def test_a_cluster_is_recovered_from_a_lost_majority(follow):
     machine = follow(CLUSTER, lines_only=True)
     follow_cluster_page(machine)
-    machine = follow(RECOVERY, lines_only=True)
+    machine = follow(*RECOVERY, lines_only=True)
     machine.run("keywayctl endpoint status")
     for node in machine.others:
         node.kill()

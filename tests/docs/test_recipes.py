@@ -8,13 +8,22 @@ from collections.abc import Iterator
 
 import pytest
 from page import Page
-from setups import BACKUP_PAGE, Certificates, Encrypted, EtcdFlags, Host, Setup
+from setups import (
+    BACKUP_PAGE,
+    OFFLINE_RESTORE,
+    RECOVERY_PAGE,
+    Certificates,
+    Encrypted,
+    EtcdFlags,
+    Host,
+    Setup,
+)
 
 from harness import paths
 from harness.cluster import free_port, wait_until
 from harness.doctor import MACHINE_FINDINGS
 from harness.launcher import Launched
-from harness.manual import read_blocks, read_commands
+from harness.manual import read_commands
 
 DRILL_PAGE, MEMBER_PAGE = "docs/operate/backup-branches.md", "docs/operate/members.md"
 EXAMPLE_ID = "ca0e729f5af71f52"
@@ -60,30 +69,36 @@ def save_backups(setup: Setup, page: Page) -> None:
 
 
 def rehearse_restore(setup: Setup) -> None:
-    port, peer_port = str(free_port()), str(free_port())
-
-    def localize(text: str) -> str:
-        text = re.sub("123(79|80)", lambda found: port if found[1] == "79" else peer_port, text)
-        return text.replace("/var/backups/keyway", "backups")
-
-    config, tls_section = map(localize, read_blocks(DRILL_PAGE, "toml"))
-    restoring, starting, reading, issuing, loading, reading_as_root = map(localize, read_commands(DRILL_PAGE))
-    (setup.folder / "drill.toml").write_text(config + setup.encryption)
-    setup.run(restoring)
-    if isinstance(setup, Certificates):
-        setup.run(issuing)
-        config = config.replace('listen = ["http://', 'listen = ["https://')
-        (setup.folder / "drill.toml").write_text(config + tls_section)
-        reading = f"{loading}; {reading_as_root}"
-    drill = Launched(setup.folder / "drill.log", starting.split()[1:], program=paths.KEYWAYD)
+    """The drill has none of production's connection variables."""
+    port = str(free_port())
+    starting, *authenticating, restoring, reading = (
+        setup.localize(command).replace("12379", port) for command in read_commands(DRILL_PAGE)
+    )
+    flags = f"{setup.save_flags} --allow-clear-text" if setup.encryption else ""
+    temporary = {"TMPDIR": str(setup.folder)}
+    drill = Launched(setup.folder / "drill.log", starting.split()[1:], temporary, paths.KEYWAYCTL)
     try:
-        drill.wait_ready()
-        assert setup.repeat(reading) == COLOR
+        drill.wait_for(f"127.0.0.1:{port}")
+        for command in (*authenticating, f"{restoring} {flags} --yes"):
+            setup.admin.check(command)
+        assert setup.admin.check(reading) == COLOR
     finally:
-        drill.kill()
+        drill.process.terminate()
+        drill.wait_exit()
 
 
-def restore_after_empty_start(setup: Setup, page: Page) -> None:
+def lose_all_disks(setup: Setup) -> None:
+    setup.stop(*setup.hosts)
+    for host in setup.hosts:
+        setup.lose_disks(host)
+        host.state = "new"
+    setup.start_without_waiting(*setup.hosts)
+    setup.repeat("keywayctl doctor || :", "[new_cluster_waiting, critical")
+
+
+def restore_offline_after_empty_start(setup: Setup) -> None:
+    page = Page(OFFLINE_RESTORE, lines_only=True)
+
     def place(command: str, host: Host) -> str:
         assert CONFIG_FLAG in command
         return setup.localize(command).replace(CONFIG_FLAG, setup.get_place_flags(host))
@@ -102,9 +117,10 @@ def restore_after_empty_start(setup: Setup, page: Page) -> None:
     assert len(cluster_ids) == 1
     page.take("systemctl start keyway")
     setup.start(*setup.hosts)
+    page.check_all_were_taken()
 
 
-@pytest.mark.parametrize(
+on_each_setup = pytest.mark.parametrize(
     "setup",
     [
         pytest.param(Certificates, marks=pytest.mark.slow),
@@ -113,21 +129,35 @@ def restore_after_empty_start(setup: Setup, page: Page) -> None:
     ],
     indirect=True,
 )
+
+
+@on_each_setup
 def test_a_backup_is_rehearsed_and_restored_after_the_loss_of_all_disks(setup: Setup) -> None:
     page = Page(BACKUP_PAGE, lines_only=True)
     save_backups(setup, page)
     rehearse_restore(setup)
 
-    setup.stop(*setup.hosts)
-    for host in setup.hosts:
-        setup.lose_disks(host)
-    setup.start(*setup.hosts)
-    wait_for_findings(setup, "cluster_began_empty")
-    restore_after_empty_start(setup, page)
+    lose_all_disks(setup)
+    for flag, expected in (("", "Nothing was written"), ("--yes", "Restored. Created 1,")):
+        restoring = setup.localize(page.take("keywayctl restore"))
+        assert expected in setup.run(f"{restoring} {setup.save_flags} {flag}")
 
     assert setup.repeat("keywayctl get /app/color") == COLOR
     wait_for_findings(setup)
     page.check_all_were_taken()
+
+
+@on_each_setup
+def test_a_backup_is_restored_offline_after_an_empty_start(setup: Setup) -> None:
+    save_backups(setup, Page(BACKUP_PAGE, lines_only=True))
+    lose_all_disks(setup)
+    setup.run(Page(RECOVERY_PAGE, lines_only=True).take("keywayctl restore --start-empty"))
+    wait_for_findings(setup, "cluster_began_empty")
+
+    restore_offline_after_empty_start(setup)
+
+    assert setup.repeat("keywayctl get /app/color") == COLOR
+    wait_for_findings(setup)
 
 
 def find_member_id(setup: Setup, host: Host) -> str:
@@ -145,6 +175,36 @@ def add_member(setup: Setup, host: Host, adding: str, promoting: str) -> None:
     host.state = "existing"
     setup.start(host)
     setup.repeat(promoting.replace(EXAMPLE_ID, find_member_id(setup, host)))
+
+
+@on_each_setup
+def test_a_lost_majority_is_recovered_and_its_members_return(setup: Setup) -> None:
+    survivor, fenced, emptied = setup.hosts
+    is_auto = isinstance(setup, Certificates)
+    for host in setup.hosts:
+        wait_for_voter(setup, host)
+    old_id = find_member_id(setup, emptied)
+    setup.stop(fenced, emptied)
+    setup.lose_disks(emptied)
+
+    names = ",".join(host.address if is_auto else host.name for host in (fenced, emptied))
+    recovering = Page(RECOVERY_PAGE, lines_only=True).take("keywayctl cluster recover")
+    assert "The cluster serves again" in setup.run(f"echo {names} | {recovering}")
+    wait_for_voter(setup, survivor)
+
+    setup.start_without_waiting(fenced)
+    setup.repeat("keywayctl site rejoin --yes --allow-clear-text", "is a voter again")
+    if is_auto:
+        setup.start(emptied)
+    else:
+        page = Page(MEMBER_PAGE, lines_only=True)
+        adding, promoting, removing = (
+            setup.localize(page.take(f"keywayctl member {verb}")) for verb in ("add", "promote", "remove")
+        )
+        setup.repeat(removing.replace(EXAMPLE_ID, old_id))
+        add_member(setup, emptied, adding, promoting)
+    for host in setup.hosts:
+        wait_for_voter(setup, host)
 
 
 @pytest.mark.release

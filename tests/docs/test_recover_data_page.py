@@ -15,6 +15,7 @@ from harness.manual import read_blocks
 
 PAGE = "docs/operate/recover-data.md"
 BACKUP_PAGE = "docs/operate/backup.md"
+OFFLINE_RESTORE = "docs/operate/offline-recovery.md#Restore a backup"
 KEYS = [b"/app/color", b"/registry/namespaces/shop", b"/registry/pods/shop/web"]
 
 
@@ -55,7 +56,8 @@ def test_every_command_of_the_page_about_recovering_data_works(make_cluster, tmp
     node.stop()
     shutil.rmtree(node.data_dir)
 
-    page = Page(BACKUP_PAGE, lines_only=True)  # test_backup_page.py runs its other commands.
+    # test_backup_page.py runs the other commands of these pages.
+    page = Page(BACKUP_PAGE, OFFLINE_RESTORE, lines_only=True)
     assert "intact" in run("keywayctl snapshot verify")
     assert "continuous" in run("keywayctl snapshot list")
     assert "Keys: 3," in run("keywayctl snapshot restore")
