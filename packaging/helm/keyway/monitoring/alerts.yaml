@@ -86,13 +86,13 @@ groups:
           summary: "{{ $labels.job }} is split into two clusters that both take writes."
           description: "Run: keywayctl doctor"
       - alert: KeywayClusterBeganEmpty
-        expr: max by (namespace, job, finding, subject) (keyway_finding{job=~".*keyway.*", finding="cluster_began_empty"}) == 1
+        expr: max by (namespace, job, finding, subject) (keyway_finding{job=~".*keyway.*", finding=~"cluster_began_empty|new_cluster_waiting"}) == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} began empty, and its earlier data is in its backups."
+          summary: "{{ $labels.job }} began empty, and its backups or a standby site may have its earlier data."
           description: "Run: keywayctl doctor"
       - alert: KeywayAlarm
-        expr: max by (namespace, job, finding, subject) (keyway_finding{job=~".*keyway.*", finding=~"store_full|member_damaged|migration_fence"}) == 1
+        expr: max by (namespace, job, finding, subject) (keyway_finding{job=~".*keyway.*", finding=~"store_full|member_damaged|migration_fence|restore_unfinished"}) == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} refuses writes, or has damaged data: {{ $labels.finding }}."
@@ -273,6 +273,7 @@ groups:
         expr: |-
           max by (namespace, job, finding, subject, severity) (keyway_finding{job=~".*keyway.*",
             finding!~"no_quorum|primary_site_lost|cluster_split|cluster_began_empty|store_full|member_damaged|migration_fence",
+            finding!~"new_cluster_waiting|restore_unfinished",
             finding!~"disk_stalled|member_down|peer_link_down|member_cut_off|member_lagging|reads_failing",
             finding!~"cpu_starved|requests_failing|requests_refused|client_blocked|watches_exhausted",
             finding!~"connections_exhausted|standby_lagging|standby_unusable|site_fenced|disk_slow",
