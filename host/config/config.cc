@@ -58,7 +58,7 @@ constexpr kw_config_field kClusterFields[] = {
      "With state = auto: never bootstrap a new cluster. Set it on the members of a standby site."},
     {"standby_peer_urls", "strings", "[]",
      "With state = auto: the peer URLs of the standby members and read replicas. An empty node does not "
-     "bootstrap a cluster if one of them responds as a member. It does not wait for those that are down."},
+     "bootstrap a cluster if one of them responds as a member. A new cluster serves no data until all of them have joined."},
     {"finalize_after", "duration(0..315360000000)", "24h",
      "Finalize an upgrade once all members have run the new release for this long. The longest setting of "
      "all members applies. 0s on any member means that only `keywayctl cluster finalize` finalizes."},

@@ -298,7 +298,7 @@ bool StateImport::Finish(std::string* error) {
   // No operator has chosen this moment for [cluster] restore_from, so later data may exist.
   const StartPolicy& start = self_->config.policy.start;
   if (!start.restore_incarnations.empty() && start.has_witnesses && members_.HasPassed(ReplayGate::kClusterSettings)) {
-    for (const auto& [id, member] : members_.members()) PutRule(MakeRestoreRule(NameWaitingRule(id)));
+    for (const auto& [id, member] : members_.members()) PutRule(MakeRestoreRule(NameWaitingRule(member.name)));
   }
   Put(kTableMembers, 0, members_.EncodeCluster());
   for (const auto& [id, member] : members_.members()) Put(kTableMembers, id, EncodeMember(member));

@@ -3,21 +3,25 @@
 
 #include <algorithm>
 #include <optional>
+#include <set>
 #include <span>
 #include <utility>
 #include <vector>
 
-#include "keyway/lock_key.h"
-
 namespace keyway::core {
 namespace {
 
-// Adds the lease of each new claim in the transaction.
+// Adds the lease of each new claim in the transaction. The lock recipes of all clients put a key with a lease if its
+// create_revision is 0. Kubernetes compares the mod_revision, and service registries put without a condition.
 void ListClaims(const KernelView& kernel, const kw_txn& txn, std::vector<int64_t>* leases) {
+  std::set<std::string_view> new_keys;
+  for (const kw_cmp& compare : std::span(txn.cmps, txn.cmp_count)) {
+    if (compare.target == KW_CMP_CREATE && compare.number == 0) new_keys.insert(ToView(compare.key));
+  }
   for (const auto ops : {std::span(txn.then_ops, txn.then_count), std::span(txn.else_ops, txn.else_count)}) {
     for (const kw_op& op : ops) {
       if (op.kind == KW_OP_TXN) ListClaims(kernel, *op.txn, leases);
-      if (op.kind == KW_OP_PUT && IsLockKey(ToView(op.key), op.lease) &&
+      if (op.kind == KW_OP_PUT && op.lease != 0 && new_keys.contains(ToView(op.key)) &&
           kernel.keys().Totals(ToView(op.key), "").keys == 0)
         leases->push_back(op.lease);
     }

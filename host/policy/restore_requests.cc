@@ -48,6 +48,8 @@ void AnswerPreview(Answer answer, const KernelView& kernel) {
     listed.push_back({id.first, id.second,
                       NameChange(kernel.rules().OfKind(id.first).contains(id.second), value.has_value())});
   if (changes->enables_auth) listed.push_back({restore::kAuthSubject, "", "enable"});
+  if (kernel.users().is_enabled() && !target->is_auth_enabled)
+    listed.push_back({restore::kAuthSubject, "", std::string(restore::kKeepVerb)});
   AnswerWithRules(std::move(answer), kernel, listed);
 }
 

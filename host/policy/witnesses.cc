@@ -50,20 +50,27 @@ std::string Witnesses::Explain() const {
   if (std::string own = FindOwnObjection(); !own.empty()) return own;
   std::vector<std::string> names;
   for (const auto& [id, member] : kernel_.members().members()) {
-    if (rules.contains(NameWaitingRule(id))) names.push_back(member.name);
+    if (rules.contains(NameWaitingRule(member.name)))
+      names.push_back(member.name + (member.incarnation == 0 ? " (not started)" : " (its log says why)"));
   }
-  return "these members have not ruled out earlier data, and their logs say why: " +
-         absl::StrJoin(names, ", ");
+  if (names.empty()) return "a member was removed before it had ruled out earlier data";
+  return "these members have not ruled out earlier data: " + absl::StrJoin(names, ", ");
 }
 
 void Witnesses::ProposeConfirmations() {
-  std::set<std::string> confirmed;
-  for (const auto& [name, value] : kernel_.rules().OfKind(KW_RULE_RESTORE)) {
-    if (name.starts_with(restore::kWaitingRulePrefix)) confirmed.insert(name);
-  }
-  // A member that has been removed cannot speak, so this one takes its place.
+  const StartPolicy& start = kernel_.config().policy.start;
+  const bool speaks_for_absent = start.has_witnesses && (!start.has_backup_witness || backup_.is_shared);
+  std::set<std::string> of_started_members;
+  std::string own;
   for (const auto& [id, member] : kernel_.members().members()) {
-    if (id != kernel_.identity().member_id) confirmed.erase(NameWaitingRule(id));
+    if (member.incarnation != 0) of_started_members.insert(NameWaitingRule(member.name));
+    if (id == kernel_.identity().member_id) own = NameWaitingRule(member.name);
+  }
+  std::vector<std::string> confirmed;
+  for (const auto& [name, value] : kernel_.rules().OfKind(KW_RULE_RESTORE)) {
+    const bool is_of_absent =
+        name.starts_with(restore::kWaitingRulePrefix) && !of_started_members.contains(name);
+    if (name == own || (is_of_absent && speaks_for_absent)) confirmed.push_back(name);
   }
   for (const std::string& name : confirmed) kernel_.ProposeRestoreRuleEnd(name);
   next_proposal_ms_ = kernel_.now_ms() + kConfirmAgainMs;

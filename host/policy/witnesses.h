@@ -6,7 +6,8 @@
 //   - the backup plugin has found no earlier data in its destination;
 //   - each node of [cluster] standby_peer_urls has joined this cluster, which only an empty node can do.
 //
-// Members can have different destinations, so none speaks for another. The class belongs to the core thread.
+// A directory may exist on one machine only. So a member speaks for those that have not started only if it has none.
+// The class belongs to the core thread.
 #pragma once
 
 #include <cstdint>

@@ -281,9 +281,10 @@ void Service::Begin(Answer answer) {
   if (auth::IsTokenAhead(parts_.state->users, answer.request().caller)) {
     return answer.Fail(Failure(KW_DETAIL_INVALID_AUTH_TOKEN));
   }
+  // `endpoint health` takes a denial for success, so the closure comes first.
+  if (IsRefusedByClosure(*parts_.state, answer.request())) return answer.Fail(kClusterClosed, parts_.state->closure.Explain());
   const Outcome permission = Permission(*parts_.state, answer.request());
   if (!permission.ok()) return answer.Fail(permission);
-  if (IsRefusedByClosure(*parts_.state, answer.request())) return answer.Fail(kClusterClosed, parts_.state->closure.Explain());
   if (verb.way == Way::kRenewLease || verb.way == Way::kAskLease) return leases.Run(std::move(answer));
   const bool writes = Writes(verb, answer.request());
   // Limits that tell of keys were not asked while it might not.

@@ -5,6 +5,7 @@
 #include <format>
 
 #include "kernel/base/bytes.h"
+#include "keyway/crc32c.h"
 
 namespace keyway::core {
 
@@ -12,8 +13,9 @@ kw_rule MakeRestoreRule(std::string_view name, std::string_view value) {
   return {.kind = KW_RULE_RESTORE, .name = ToSlice(name), .value = ToSlice(value)};
 }
 
-std::string NameWaitingRule(uint64_t member) {
-  return std::format("{}{:x}", restore::kWaitingRulePrefix, member);
+std::string NameWaitingRule(std::string_view member_name) {
+  return std::format("{}{:x}", restore::kWaitingRulePrefix,
+                     kw_crc32c(0, member_name.data(), member_name.size()));
 }
 
 void Closure::Update(const Rules& rules) {

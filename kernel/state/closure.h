@@ -16,7 +16,8 @@
 namespace keyway::core {
 
 kw_rule MakeRestoreRule(std::string_view name, std::string_view value = {});
-std::string NameWaitingRule(uint64_t member);
+// The rule outlasts the replacement of a member, whose backups may have survived on another disk.
+std::string NameWaitingRule(std::string_view member_name);
 
 class Closure {
  public:

@@ -3,13 +3,16 @@
 
 #include <algorithm>
 #include <format>
+#include <map>
 #include <optional>
+#include <ranges>
 #include <utility>
 #include <vector>
 
 #include "kernel/base/check.h"
 #include "kernel/state/history.h"
 #include "kernel/state/restore_target.h"
+#include "keyway/lock_key.h"
 #include "keyway/restore.h"
 
 namespace keyway::core {
@@ -93,14 +96,15 @@ class RestoreStepper {
     const auto changes = CompareTarget(*state_, finish.target);
     if (!changes.has_value()) return changes.error();
     ApplyTargetChanges(*changes, state_);
-    // The locks of a running cluster have stayed. A new cluster cannot know those that were taken after the backup.
-    const bool was_new = state_->closure.is_waiting() || progress_.frozen_revision == 1;
+    // The cluster's own locks have stayed. It cannot know those that another history granted after its backup.
+    const bool knows_locks = !state_->closure.is_waiting() &&
+                             IsDescendant(ReadHistory(*state_, step_.epoch), finish.restored_history);
     const Rules::ValuesByName rules = state_->rules.OfKind(KW_RULE_RESTORE);
     for (const auto& [name, value] : rules) {
       if (name.starts_with(restore::kWaitingRulePrefix)) state_->RemoveRule(MakeRestoreRule(name));
     }
     BeginHistory(ForkKind::kOnlineRestore, finish);
-    state_->EndSessions(/*delays_locks=*/was_new);
+    state_->EndSessions(/*delays_locks=*/!knows_locks);
     return Reopen();
   }
 
@@ -108,6 +112,7 @@ class RestoreStepper {
     if (!is_started()) return Reopen();
     if (std::string error = CheckKeyCount(abort); !error.empty()) return error;
     BeginHistory(ForkKind::kAbortedRestore, abort);
+    EndLeasesOfWaiters();
     return Reopen();
   }
 
@@ -125,6 +130,23 @@ class RestoreStepper {
     if (state_->mvcc->key_count() == finish.key_count) return "";
     return std::format("the cluster has {} keys instead of the expected {}", state_->mvcc->key_count(),
                        finish.key_count);
+  }
+
+  // The start has ended the watches of those who waited for a lock, and they could not withdraw their claims.
+  void EndLeasesOfWaiters() {
+    std::map<std::string, std::map<int64_t, int64_t>>
+        queues;  // For each lock, the leases by the revision of their claim.
+    for (const int64_t lease : state_->leases->Ids()) {
+      std::vector<std::string> keys;
+      state_->leases->attached_keys().KeysFrom(lease, {}, SIZE_MAX, &keys);
+      for (const std::string& key : keys) {
+        const auto item = IsLockKey(key, lease) ? state_->mvcc->index().Find(key) : std::nullopt;
+        if (item.has_value()) queues[key.substr(0, key.rfind('/'))][item->create_revision()] = lease;
+      }
+    }
+    for (const auto& [name, queue] : queues) {
+      for (const auto& [revision, lease] : queue | std::views::drop(1)) state_->EndLease(lease);
+    }
   }
 
   std::string SaveProgress() {

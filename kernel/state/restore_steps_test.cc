@@ -70,7 +70,7 @@ TEST_F(RestoreStepsTest, ARefusedStepChangesNothing) {
 TEST_F(RestoreStepsTest, AFinishKeepsClosedPrefixesAndTheStateOfAMigration) {
   SetRule(KW_RULE_CLOSED_PREFIX, "/moved/", "closed revision=1");
   SetRule(KW_RULE_SETTING, "later", "1");
-  SetRule(KW_RULE_RESTORE, NameWaitingRule(1), "");
+  SetRule(KW_RULE_RESTORE, NameWaitingRule("a"), "");
   const std::string migration_role = std::string(migration::kRolePrefix) + "retired";
   ASSERT_TRUE(state.ApplyAuthChange({.kind = auth::ChangeKind::kAddRole, .role = migration_role}).ok());
   Start();

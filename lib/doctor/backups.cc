@@ -145,8 +145,8 @@ void CheckEmptyStart(const Survey& survey, Diagnosis* diagnosis) {
       "began empty, as after the loss of all disks. Its backup destination has earlier data that it does not "
       "serve",
       "Stop the clients, and keep all backup files, because they may be the only copy of that data. Find its "
-      "history with `keywayctl snapshot restore FOLDER --config FILE --dry-run`, and restore it: see "
-      "/usr/share/doc/keyway/operate/backup.md#restore-a-backup. If this cluster is meant to be a new one, "
+      "history with `keywayctl restore FOLDER --dry-run`, and restore it: see "
+      "/usr/share/doc/keyway/operate/disaster-recovery.md. If this cluster is meant to be a new one, "
       "give it a destination of its own");
 }
 

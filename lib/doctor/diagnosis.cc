@@ -35,7 +35,7 @@ constexpr CauseSet kNoService = kSlowService | MakeCauseSet(Cause::kMemberCutOff
 constexpr CauseSet kNoBackup = MakeCauseSet(Cause::kBackupFailing, Cause::kBackupStale);
 constexpr CauseSet kClosedService =
     kNoBackup | MakeCauseSet(Cause::kRequestsFailing, Cause::kRequestsSlow, Cause::kBackupUnattended,
-                             Cause::kStoreNearQuota);
+                             Cause::kStoreNearQuota, Cause::kNotChecked);
 constexpr CauseSet kLateReport = MakeCauseSet(Cause::kNotChecked);
 constexpr CauseSet kSlowMachine = MakeCauseSet(Cause::kDiskSlow, Cause::kThreadSaturated);
 

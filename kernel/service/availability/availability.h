@@ -107,7 +107,7 @@ class Availability {
   }
   // A leader of the previous release may stay below the floor for long, and the version does not affect a watch.
   [[nodiscard]] bool HoldsWatches() const {
-    return (HoldsRequests() && !IsCurrentFollower()) || ExpectsWitnesses();
+    return ExpectsWitnesses() || (HoldsRequests() && !IsCurrentFollower());
   }
   [[nodiscard]] bool RefusesWatch(bool is_redirectable) const;
   // Returns whether the open watches of this kind must end in this tick.

@@ -42,10 +42,17 @@ Peers::Versions ClusterUpgrade::VersionsOf(uint64_t member) const {
   return {.report = parts_.peers->OwnReport(), .is_current = true};
 }
 
+// A cluster that waits for its restore needs the newest version, also if a machine is lost for good.
+bool ClusterUpgrade::IsLeftOut(const Member& member) const {
+  return parts_.state->closure.is_waiting() && member.incarnation == 0 &&
+         VersionsOf(member.id).report.supported == 0;
+}
+
 ClusterUpgrade::Survey ClusterUpgrade::SurveyMembers() const {
   Survey survey;
   uint32_t bootstrapped_with = UINT32_MAX;
   for (const auto& [id, member] : parts_.state->members.members()) {
+    if (IsLeftOut(member)) continue;
     const auto [report, is_current] = VersionsOf(id);
     if (survey.oldest == nullptr || report.supported < survey.common) {
       survey.common = report.supported;
@@ -200,7 +207,7 @@ bool ClusterUpgrade::ProposeVersion(uint32_t version) {
 bool ClusterUpgrade::HaveAllConfirmed() const {
   const auto& members = parts_.state->members.members();
   return std::all_of(members.begin(), members.end(), [this](const auto& item) {
-    return item.first == parts_.self->identity.member_id ||
+    return item.first == parts_.self->identity.member_id || IsLeftOut(item.second) ||
            VersionsOf(item.first).report.confirms == challenge_;
   });
 }

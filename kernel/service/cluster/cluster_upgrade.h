@@ -92,6 +92,7 @@ class ClusterUpgrade {
   uint32_t floor_version() const { return parts_.self->config.policy.release.floor_version; }
   uint64_t election_ms() const;
   Peers::Versions VersionsOf(uint64_t member) const;
+  [[nodiscard]] bool IsLeftOut(const Member& member) const;
   Survey SurveyMembers() const;
   uint32_t StateOf(const Survey& survey) const;  // Returns a KW_UPGRADE_ constant.
   uint64_t MsUntilDue(const Survey& survey) const;

@@ -57,7 +57,11 @@ bool IsRefusedWhile(uint32_t reason, const kw_request& request) {
       // A supervisor must not restart a member because its liveness probe fails.
       const bool is_probe =
           request.caller.kind == KW_CALLER_INTERNAL && (request.flags & KW_REQ_SERIALIZABLE) != 0;
-      return hides_keys && !is_probe && (request.flags & KW_REQ_RESTORING) == 0;
+      // `endpoint health` reads this key to learn whether writes would succeed. `snapshot save` only counts it.
+      const kw_range& range = AsKind<kw_range_request>(request).range;
+      const bool asks_for_health =
+          ToView(range.key) == "health" && range.end.len == 0 && (range.flags & KW_RANGE_COUNT_ONLY) == 0;
+      return (hides_keys || asks_for_health) && !is_probe && (request.flags & KW_REQ_RESTORING) == 0;
     }
     case KW_REQ_SNAPSHOT:
       return hides_keys && (AsKind<kw_snapshot_request>(request).snapshot_flags & KW_SNAPSHOT_HOLD) == 0;

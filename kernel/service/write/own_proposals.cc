@@ -176,8 +176,8 @@ void OwnProposals::NameHistory() {
   if (origin == ForkKind::kUnknown && raft.TermAt(kRestoreIndex) == 1) origin = ForkKind::kRestore;
   std::string command;
   if (origin == ForkKind::kBootstrap && parts_.availability->IsBeforeWitnesses()) {
-    for (const uint64_t voter : raft.configuration().voters) {
-      EncodeRuleProposal({}, MakeRestoreRule(NameWaitingRule(voter)), /*removes=*/false, &command);
+    for (const auto& [id, member] : parts_.state->members.members()) {
+      if (!member.is_learner) EncodeRuleProposal({}, MakeRestoreRule(NameWaitingRule(member.name)), /*removes=*/false, &command);
     }
   }
   EncodeRuleProposal({}, MakeHistoryRule(EncodeHistory(history)), /*removes=*/false, &command);

@@ -122,6 +122,12 @@ inline bool ContainsRevision(const HistoryRecord& history, uint64_t id, int64_t 
   return revision <= FindLastSharedRevision(history, id).value_or(INT64_MIN);
 }
 
+// Returns whether `history` continues the history `id`, or has been restored from it. An unknown ID is 0.
+inline bool IsDescendant(const HistoryRecord& history, uint64_t id) {
+  return id != 0 && std::ranges::any_of(
+                        history, [id](const Fork& fork) { return fork.HasId(id) || fork.restored_id == id; });
+}
+
 // Returns the record of the history that `fork` starts from `parent`, which may be empty.
 inline HistoryRecord ExtendHistory(HistoryRecord parent, Fork fork) {
   while (parent.size() >= kForksKept) {

@@ -26,7 +26,7 @@ inline constexpr std::string_view kRefusalPrefix = "etcdserver: server stopped: 
 
 // This rule exists while a restore is unfinished. Its value is a Progress.
 inline constexpr std::string_view kProgressRule = "restore";
-// A new cluster has one such rule for each initial member that has not heard its witnesses yet. The member's ID follows.
+// A new cluster has one such rule for each initial member that has not heard its witnesses yet. The CRC-32C of its name follows.
 inline constexpr std::string_view kWaitingRulePrefix = "waiting/";
 // This rule exists for a while after writes may have been lost. Its value is the revision at which that happened.
 inline constexpr std::string_view kLockDelayRule = "lock-delay";
@@ -46,7 +46,8 @@ struct Progress {
 // What witnesses know of earlier data. It is also the body of KW_RESTORE_WITNESS.
 struct Testimony {
   int64_t highest_revision = 0;
-  std::string objection;  // Why the new cluster must not open. It is empty if there is no earlier data.
+  std::string objection;   // Why the new cluster must not open. It is empty if there is no earlier data.
+  bool is_shared = false;  // Every machine sees the same destination, which is unknown for a directory.
 };
 
 // The start of the body of each action from KW_RESTORE_FREEZE to KW_RESTORE_ABORT.
@@ -123,6 +124,8 @@ struct Finish {
 
 // KW_RESTORE_PREVIEW reports each difference as a rule. Its kind is that of a rule or one of these, and its value a verb.
 inline constexpr uint32_t kUserSubject = 1000, kRoleSubject = 1001, kAuthSubject = 1002;
+// The verb of a difference that the restore leaves as it is.
+inline constexpr std::string_view kKeepVerb = "keep";
 
 // Returns the ID of the history that a run begins, so that the command can recognize its own commit.
 constexpr uint64_t MakeHistoryId(const Sender& sender) { return MixHistoryId({sender.run}); }

@@ -453,6 +453,7 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
   response.is_canceled = true;
   std::string reason;
   const bool is_compacted = IsCompactedBatch(batch);
+  const bool was_created = watch->is_created;
   if (is_compacted) {
     SendCreated(watch, header);
     response.compact_revision = batch.compact_revision;
@@ -475,6 +476,8 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
   if (watch->phase == Phase::kOpen) ++not_open_count_;
   watch->phase = Phase::kCompacted;
   io_->RemoveOutstanding();
+  // Patroni 3 and etcd3gw ignore the cancellation. After a restore or a recovery of etcd, the broken connection wakes them.
+  if (was_created && is_half_closed_ && stream_->is_of_gateway() && watches_.size() == 1 && opening_.empty()) stream_->FinishOk();
 }
 
 void WatchStream::SendEvents(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch) {

@@ -108,6 +108,7 @@ class Stream final : public CallOwner, public HttpExchange {
   Http2Session* session() { return session_; }
   const Method* method() const { return head_.rpc(); }
   bool accepts_closed() const { return head_.accepts_closed(); }
+  bool is_of_gateway() const { return head_.is_of_gateway(); }
   uint64_t deadline_ns() const { return deadline_ns_; }
   // Returns whether the client repeats this RPC on its next endpoint after TryAnotherEndpoint().
   bool is_redirectable() const;

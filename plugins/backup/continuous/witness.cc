@@ -64,7 +64,7 @@ void Witness::Tick() {
   const HistoryRecord history = hold_->GetHistory().record;
   if (history.empty() || (GetHistoryId(history) == checked_history_ && context_.MonoMs() < next_check_ms_))
     return;
-  restore::Testimony testimony;
+  restore::Testimony testimony = {.is_shared = !context_.is_directory()};
   testimony.objection = FindObjection(history, &testimony.highest_revision);
   const std::string body = restore::Encode(testimony);
   const kw_restore_request report = {

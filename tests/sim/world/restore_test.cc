@@ -271,7 +271,7 @@ class RestoreWorld {
       const ReplyPtr reply = std::move(range.reply);
       if (reply == nullptr) continue;
       RestoredValues values;
-      const Response response = ToResponse(*reply);
+      const auto response = ToResponse(*reply);
       for (const KeyValue& pair : response.results.at(0).pairs) {
         values[pair.key] = pair.value;
         ASSERT_TRUE(!pair.value.starts_with(kBackupValuePrefix) || pair.version == kBackupVersion);
