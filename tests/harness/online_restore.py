@@ -61,8 +61,11 @@ def renew_lease(node: Any, lease: int) -> int:
     return int(next(node.client.Lease.LeaseKeepAlive(iter([rpc.LeaseKeepAliveRequest(ID=lease)]))).TTL)
 
 
-def claim_lock(node: Any, name: bytes, ttl_s: int) -> int:
+def claim_lock(node: Any, name: bytes, ttl_s: int, timeout: float = 30) -> int:
     """Puts the key of etcd's lock recipe under a new lease, and returns that lease."""
     lease: int = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=ttl_s)).ID
-    node.client.KV.Put(rpc.PutRequest(key=b"%s/%x" % (name, lease), lease=lease))
+    request, key = rpc.TxnRequest(), b"%s/%x" % (name, lease)
+    request.compare.add(key=key, target="CREATE", create_revision=0)
+    request.success.add(request_put=rpc.PutRequest(key=key, lease=lease))
+    assert node.client.KV.Txn(request, timeout=timeout).succeeded
     return lease

@@ -15,7 +15,7 @@ from harness.backups import everything, restore
 from harness.cluster import free_port, wait_until
 from harness.continuous_backup import make_section, set_clock_after, wait_until_saved
 from harness.ctl import ctl, run_ctl, run_keywayctl
-from harness.manual import read_blocks, read_commands
+from harness.manual import read_commands
 
 pytestmark = [pytest.mark.usefixtures("keyway_only"), pytest.mark.slow]
 
@@ -99,31 +99,22 @@ def test_an_idle_member_shows_that_it_has_outlived_a_drill(
 def test_the_drill_of_the_manual_leaves_the_destination_alone(
     node: Any, folder: pathlib.Path, tmp_path: pathlib.Path
 ) -> None:
-    port, peer_port = str(free_port()), str(free_port())
-
-    def adapt(text: str) -> str:
-        return (
-            text.replace("12379", port)
-            .replace("12380", peer_port)
-            .replace("/var/backups/keyway", str(folder))
-        )
-
-    (tmp_path / "drill.toml").write_text(adapt(read_blocks(PAGE, "toml")[0]))
-    restoring, starting, reading = (
-        adapt(line).split()[1:]
-        for line in "\n".join(read_commands(f"{PAGE}#Rehearse a restore")).splitlines()
-        if line
+    port = str(free_port())
+    starting, *authenticating, restoring, reading = (
+        line.replace("12379", port).replace("/var/backups/keyway", str(folder)).split()[1:]
+        for line in read_commands(f"{PAGE}#Rehearse a restore")
     )
     node.stop()
     files = set(folder.iterdir())
 
-    ctl(*restoring, cwd=tmp_path)
-    with subprocess.Popen([paths.KEYWAYD, *starting], cwd=tmp_path) as drill:
+    with subprocess.Popen([paths.KEYWAYCTL, *starting], stdout=subprocess.PIPE) as drill:
         try:
-            shown = wait_until("the drill serves", lambda: run_keywayctl(*reading, code=None).stdout, 60, 0.2)
-            assert shown == "/app/color\nproduction\n"
+            assert drill.stdout is not None and drill.stdout.readline()
+            for command in (*authenticating, [*restoring, "--yes"]):
+                run_keywayctl(*command, cwd=tmp_path)
+            assert run_keywayctl(*reading).stdout == "/app/color\nproduction\n"
         finally:
-            drill.kill()
+            drill.terminate()
     assert set(folder.iterdir()) == files
 
 

@@ -7,6 +7,7 @@ import re
 import shlex
 import subprocess
 import threading
+import urllib.request
 
 import pytest
 
@@ -19,6 +20,7 @@ from harness.cluster import start_together, wait_until
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.ctl import ctl, run_ctl
 from harness.doctor import wait_for_doctor
+from harness.fault_matrix.scene import add_lines
 from harness.online_restore import (
     claim_lock,
     read_keys,
@@ -166,6 +168,7 @@ def test_writes_after_the_preview_are_replaced_and_kept_for_the_undo(make_cluste
         last = read_keys(node)
         suspension.deliver()
         assert CLOSED in read_refusal(node.client.put, b"k", b"v") and read_keys(node) == last
+        assert "is unhealthy" in run_ctl(node, "endpoint", "health", "--command-timeout=1s", code=1).stderr
         assert suspension.resume() == 0
         output = suspension.command.out.read_text()
     assert read_keys(node) == wanted
@@ -198,10 +201,81 @@ def test_a_released_lock_does_not_return_and_a_held_one_stays_until_its_session_
     node.kill()
     node.start()
     assert renew_lease(node, released) == renew_lease(node, held) == 0
-    node.client.KV.Put(
-        rpc.PutRequest(key=b"event", lease=held)
-    )  # kube-apiserver reuses a lease for a minute.
+    # kube-apiserver reuses a lease for a minute.
+    node.client.KV.Put(rpc.PutRequest(key=b"event", lease=held))
     assert renew_lease(node, claim_lock(node, b"released", 600)) == 600
+
+
+def test_a_lock_of_another_history_returns_and_new_claims_wait(make_cluster, label, tmp_path):
+    source = make_cluster(1, name=f"{label}-source", encryption="0").one
+    held = claim_lock(source, b"held", 600)
+    node = make_cluster(1).one
+    node.client.put(b"early", b"a client has reconnected")
+    restore_online(node, save(source, tmp_path / "good.db"))
+    assert set(read_keys(node)) == {b"held/%x" % held} and renew_lease(node, held) == 0
+    with pytest.raises(grpc.RpcError, match="(?i)deadline"):
+        claim_lock(node, b"taken after the backup", 600, timeout=0.5)
+
+
+def test_an_abort_ends_the_sessions_of_those_who_waited_for_a_lock(make_cluster, tmp_path):
+    node = make_cluster(1, tls="0").one
+    file = save(node, tmp_path / "empty.db")
+    holder, waiter, other = (claim_lock(node, name, 600) for name in (b"lock", b"lock", b"other"))
+    with restore_until("start", node, tmp_path, file):
+        pass
+    run_ctl(node, "restore", "--abort")
+    assert [renew_lease(node, lease) for lease in (holder, waiter, other)] == [600, 0, 600]
+
+
+def test_differences_in_leased_keys_alone_are_restored(make_cluster, tmp_path):
+    node = make_cluster(1).one
+    lease = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID
+    node.client.KV.Put(rpc.PutRequest(key=b"k", value=b"good", lease=lease))
+    file = save(node, tmp_path / "good.db")
+    node.client.KV.Put(rpc.PutRequest(key=b"added", lease=lease))
+    assert "Restored" in restore_online(node, file) and renew_lease(node, lease) == 0
+    node.client.KV.Put(rpc.PutRequest(key=b"k", value=b"bad", lease=lease))
+    restore_online(node, file)
+    assert node.client.get(b"k").kvs[0].value == b"good"
+
+
+def test_the_undo_file_replaces_no_other_file(make_cluster, tmp_path):
+    node = make_cluster(1).one
+    file = save(node, tmp_path / "good.db")
+    content = file.read_bytes()
+    node.client.put(b"k", b"v")
+    assert "does not exist yet" in restore_online(node, file, f"--undo-file={file}", code=1)
+    assert file.read_bytes() == content and node.client.put(b"k", b"w")
+
+
+@pytest.mark.slow
+def test_the_undo_names_the_directory_of_the_last_leader(make_cluster, tmp_path):
+    cluster = make_cluster(3, start=False, tls="0", encryption="0")
+    for node in cluster:
+        add_lines(node, *make_section(tmp_path / node.name))
+    first, second, _ = cluster.start().leader_first()
+    file = save(first, tmp_path / "empty.db")
+    first.client.put(b"early", b"v")
+    with restore_until("freeze", first, tmp_path, file, "--undo-file=", applies_step=False) as suspension:
+        cluster.move_leader(second)
+        second.client.put(b"late", b"v")
+        second.client.Auth.RoleAdd(rpc.AuthRoleAddRequest(name="last"))
+        assert suspension.resume() == 0
+        output = suspension.command.out.read_text()
+    run_undo(cluster, output)
+    assert set(read_keys(first)) == {b"early", b"late"} and "last" in run_ctl(first, "role", "list").stdout
+
+
+def test_a_watch_of_the_gateway_ends_with_its_response(make_cluster, tmp_path):
+    """Patroni 3 ignores a cancellation, and would never see another change."""
+    node = make_cluster(1, tls="0").one
+    file = save(node, tmp_path / "empty.db")
+    node.client.put(b"k", b"v")
+    body = b'{"create_request": {"key": "aw=="}}'
+    with urllib.request.urlopen(f"{node.client_url}/v3/watch", body, timeout=30) as response:
+        assert json.loads(response.readline())["result"]["created"]
+        restore_online(node, file)
+        assert json.loads(response.read())["result"]["canceled"]
 
 
 def test_a_watch_ends_as_compacted_without_an_event(make_cluster, tmp_path):
@@ -238,7 +312,7 @@ def test_authentication_is_never_disabled_and_root_keeps_its_password(make_clust
             rpc.RangeRequest(key=b"a1"), metadata=[("token", alice), ("keyway-restore", "1")]
         )
 
-    restore_online(node, without_users, "--user=root:new")
+    assert "Authentication stays enabled" in restore_online(node, without_users, "--user=root:new")
     assert "user name is empty" in refusal(node.client.get, b"a1")
     assert "invalid auth token" in refusal(put, node, alice)
     run_ctl(node, "--user=root:new", "auth", "disable")
@@ -247,6 +321,7 @@ def test_authentication_is_never_disabled_and_root_keeps_its_password(make_clust
     put(node, log_in(node, "alice", "of alice"))
 
 
+@pytest.mark.slow
 def test_a_continuous_backup_gives_the_undo_and_goes_on_without_a_gap(make_cluster, tmp_path):
     to = tmp_path / "backups"
     cluster = make_cluster(3, limits=make_section(to, upload_every="2s"), encryption="1", tls="1")
@@ -305,6 +380,7 @@ def test_replacing_most_of_the_quota_raises_no_alarm(make_cluster, tmp_path, sto
     assert "alarm_raised" not in node.log()
 
 
+@pytest.mark.slow
 def test_a_backup_of_etcd_is_restored(make_cluster, label, need, tmp_path):
     need(peers.etcd)
     etcd = make_cluster(1, of="etcd", name=f"{label}-etcd", tls="0").one

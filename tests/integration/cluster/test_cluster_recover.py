@@ -10,9 +10,9 @@ import pytest
 from harness.auth import enable_auth
 from harness.auto import lose_disk, make_auto_cluster, wait_for_voters
 from harness.client import grpc, rpc
-from harness.cluster import wait_settled, wait_until
+from harness.cluster import add_member, wait_settled, wait_until
 from harness.ctl import run_ctl
-from harness.online_restore import claim_lock, renew_lease
+from harness.online_restore import claim_lock, renew_lease, restore_online, restore_until
 from harness.sites import TwoSites, list_voters
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -23,6 +23,7 @@ def recover(nodes, *flags, **options):
     return done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_a_survivor_serves_and_the_lost_members_become_voters_again(make_cluster, tmp_path):
     cluster = make_auto_cluster(make_cluster, 3).start()
     a, b, c = cluster
@@ -61,6 +62,7 @@ def test_a_survivor_serves_and_the_lost_members_become_voters_again(make_cluster
     cluster.hashes_agree()
 
 
+@pytest.mark.slow
 def test_two_survivors_of_five_keep_the_newest_data_and_a_password_works(make_cluster):
     cluster = make_cluster(5, tls="0")
     a, b, *others = cluster
@@ -80,6 +82,28 @@ def test_two_survivors_of_five_keep_the_newest_data_and_a_password_works(make_cl
     assert "newest" in run_ctl(a, login, "get", "k").stdout
 
 
+@pytest.mark.slow
+def test_an_unfinished_restore_is_reported_and_members_are_replaced_by_hand(make_cluster, tmp_path):
+    cluster = make_cluster(3, tls="0")
+    a, b, c = cluster
+    file = tmp_path / "empty.db"
+    run_ctl(a, "snapshot", "save", file)
+    a.client.put(b"k", b"v")
+    lost_ids = [cluster.member_id(node) for node in (b, c)]
+    with restore_until("start", a, tmp_path, file):
+        b.kill()
+        c.kill()
+    said = recover(a, "--lost=b,c", "--yes")
+    assert "It still refuses clients: a restore is under way" in said and "serves again" not in said
+    restore_online(a, file)
+    for member_id in lost_ids:
+        run_ctl(a, "member", "remove", f"{member_id:x}")
+    for node in (b, c):
+        del cluster.nodes[node.name]
+    add_member(cluster, "d", learner=False).start()
+    assert list_voters(a) == {"a", "d"} and not a.client.get(b"k").kvs
+
+
 def test_a_cluster_with_a_quorum_is_not_recovered(make_cluster):
     cluster = make_cluster(3)
     leader, _, lost = cluster.leader_first()
@@ -95,15 +119,19 @@ def test_a_new_claim_waits_for_the_holder_of_a_lost_lock(make_cluster):
     c.kill()
     before = time.monotonic()
     recover(a, "--lost=b,c", "--yes")
-    a.client.put(b"plain", b"1")
-    assert "lock_claim_delayed" not in a.log()
     lease = a.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID
+    a.client.KV.Put(rpc.PutRequest(key=b"services/api/%x" % lease, lease=lease))
+    assert "lock_claim_delayed" not in a.log()
+    fixed_key = rpc.TxnRequest()  # The Python clients lock like this.
+    fixed_key.compare.add(key=b"/locks/job", target="CREATE", create_revision=0)
+    fixed_key.success.add(request_put=rpc.PutRequest(key=b"/locks/job", lease=lease))
     with pytest.raises(grpc.RpcError, match="(?i)deadline"):
-        a.client.KV.Put(rpc.PutRequest(key=b"lock/%x" % lease, lease=lease), timeout=1)
+        a.client.KV.Txn(fixed_key, timeout=1)
     assert "locked" in run_ctl(a, "lock", "--ttl=3", "lock", "echo", "locked").stdout
     assert time.monotonic() - before >= 3
 
 
+@pytest.mark.slow
 def test_the_rest_of_a_standby_site_takes_over(label):
     with TwoSites(label, east=1, west=3) as sites:
         sites.start()

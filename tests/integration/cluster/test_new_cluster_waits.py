@@ -10,10 +10,11 @@ from harness.cluster import wait_settled, wait_until
 from harness.continuous_backup import IntermittentStore, make_section, wait_until_saved
 from harness.ctl import ctl, run_ctl
 from harness.doctor import wait_for_doctor
+from harness.fault_matrix.scene import add_lines
 from harness.online_restore import read_keys, read_refusal, restore_online
 from harness.sites import TwoSites, list_voters
 
-pytestmark = pytest.mark.usefixtures("keyway_only")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("keyway_only")]
 
 WAITS = "etcdserver: server stopped: the new cluster waits"
 
@@ -51,6 +52,43 @@ def test_after_the_loss_of_all_disks_the_cluster_waits_for_its_restore(make_clus
     newest = wait_until_saved(cluster.leader())
     assert json.loads(ctl("snapshot", "restore", to, "--dry-run", "-w", "json"))["revision"] == newest
     assert not list(tmp_path.glob("*.db"))
+
+
+def test_two_of_three_members_wait_for_the_third_directory_and_can_be_restored(make_cluster, label, tmp_path):
+    source = make_cluster(1, name=f"{label}-source", encryption="0").one
+    source.client.put(b"k", b"kept")
+    run_ctl(source, "snapshot", "save", tmp_path / "elsewhere.db")
+    a, b, c = make_cluster(3, start=False, limits=make_section(tmp_path / "backups"))
+    a.launch()
+    b.launch()
+    wait_until_waiting(a, "c (not started)")
+    restore_online(a, tmp_path / "elsewhere.db")
+    assert c.start().client.get(b"k").kvs[0].value == b"kept"
+
+
+def test_two_of_three_members_open_if_their_bucket_is_empty(make_cluster):
+    with IntermittentStore() as store:
+        a, b, _ = make_cluster(3, start=False, limits=store.make_backup_section())
+        a.launch()
+        b.launch()
+        wait_until("a write succeeds", lambda: a.client.put(b"k", b"v"))
+
+
+def test_the_replacement_of_a_member_objects_in_its_place(make_cluster, tmp_path):
+    cluster = make_auto_cluster(make_cluster, 3, encryption="0")
+    a, _, c = cluster
+    for node in cluster:
+        (tmp_path / node.name).mkdir()
+        add_lines(node, *make_section(tmp_path / node.name))
+    (tmp_path / "c" / "manual.db").touch()
+    for node in cluster:
+        node.launch()
+    wait_until_waiting(a, "c (its log says why)")
+    first_id = cluster.member_id(c)
+    restart_without_disks([c])
+    wait_until("c is replaced", lambda: c.client.status().header.member_id not in (0, first_id))
+    wait_until("c is a voter", lambda: list_voters(a) == {"a", "b", "c"})
+    assert WAITS in read_refusal(a.client.put, b"k", b"v")
 
 
 def test_the_operator_states_once_that_the_cluster_starts_empty(make_cluster, label, tmp_path):

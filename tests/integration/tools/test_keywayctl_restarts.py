@@ -118,6 +118,15 @@ def test_a_lost_lease_ends_the_holder_and_the_waiter(make_cluster, start):
     assert waiter.read_lines() == []
 
 
+def test_a_lost_lease_ends_the_command_that_runs_under_the_lock(make_cluster, start):
+    node = make_cluster(1, tls="0").one
+    holder = start(node, "lock", "job", "--ttl=3", "--", "sh", "-c", "echo running; exec sleep 600")
+    holder.wait_for("running")
+    ((key, _),) = list_keys(node, b"job/")
+    node.client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=int(key.removeprefix("job/"), 16)))
+    assert (holder.wait(), holder.err.read_text()) == (1, "Error: session expired\n")
+
+
 def test_mirror_does_not_repeat_a_write_whose_response_was_lost(make_cluster, start):
     node = make_cluster(1, tls="0").one
     transactions = []

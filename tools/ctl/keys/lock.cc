@@ -88,6 +88,8 @@ class Candidate {
     while (code == kOk && info.si_pid == 0) {
       interrupts.Wait();
       if (session_.is_expired()) code = ReportExpiry();
+      // Another client gets the lock when the lease expires. etcdctl lets the command run on.
+      if (code != kOk && ProgramName() != "etcdctl") kill(child, SIGTERM);
       waitid(P_PID, static_cast<id_t>(child), &info, WEXITED | (code == kOk ? WNOHANG : 0));
     }
     if (code != kOk || info.si_status == 0) return code;

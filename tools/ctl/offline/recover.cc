@@ -260,7 +260,7 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
       "If the members have [cluster] state = \"auto\", skip these steps and start them after this one.\n"
       "Members of another site join as standbys. If their files do not name this member, first run\n"
       "`keywayctl cluster update`, or they could create a second, empty cluster.\n"
-      "See /usr/share/doc/keyway/operate/disaster-recovery.md.");
+      "See /usr/share/doc/keyway/operate/offline-recovery.md.");
   return kOk;
 }
 

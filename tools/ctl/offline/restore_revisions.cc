@@ -159,7 +159,8 @@ std::string ExplainUsedRevisions(int64_t restored, int64_t bump, int64_t used) {
   const int64_t enough = (((used - restored) / kRevisionBumpDefault) + 2) * kRevisionBumpDefault;
   return absl::StrCat(
       "this member has already reached revision ", used, ", and the restored cluster would start at ",
-      restored + bump, ", so clients could miss changes. Nothing was changed. Restore with ",
+      restored + bump,
+      ", which is not far enough above it, so clients could miss changes. Nothing was changed. Restore with ",
       "--bump-revision=", enough, " on every member, including those that you have already restored");
 }
 

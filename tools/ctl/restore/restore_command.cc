@@ -83,7 +83,8 @@ class Restorer {
     Fault fault = Preview();
     if (fault.code != kOk) return fault;
     const bool is_closed = run_.status().progress.has_value() || run_.status().testimony.has_value();
-    if (CountWrites(plan_.compared().changes.counts()) == 0 && differences_.empty() && !is_closed) {
+    const ChangeCounts& planned = plan_.compared().changes.counts();
+    if (CountWrites(planned) + planned[KeyChange::kLeased] == 0 && differences_.empty() && !is_closed) {
       Say("The cluster already has this state. Nothing was changed.");
       return Report(/*is_changed=*/false);
     }
@@ -158,6 +159,10 @@ class Restorer {
     Say(std::format("{} cluster {} to revision {} of the backup{}:",
                     status.is_started() ? "Continue to restore" : "Restore", HexId(status.cluster_id),
                     point.revision, has_time ? " (" + FormatPointInTime(point.time_ms) + ")" : ""));
+    const auto is_kept = [](const restore::Rule& difference) {
+      return difference.value == restore::kKeepVerb;
+    };
+    const bool keeps_auth = std::erase_if(differences_, is_kept) != 0;
     for (const restore::Rule& difference : differences_) Say(FormatDifference(difference));
     const RewindPlan& plan = plan_.compared();
     if (Fault fault = PrintChanges(client_.context(), plan, flags_.backup.is_dry_run); fault.code != kOk)
@@ -166,15 +171,14 @@ class Restorer {
       Say(CountKeys(count) +
           " with a live lease will stay until that lease expires, because a client may rely on it, as on a "
           "lock.");
+    if (keeps_auth)
+      Say("Authentication stays enabled, although the backup has none. `keywayctl auth disable` changes "
+          "that.");
     for (const std::string& prefix : plan.closed_prefixes)
       Say("The closed prefix " + QuoteForTerminal(prefix) +
           " will be left alone. To restore it too, reopen it first.");
-    const uint64_t history = source_.FindHistory();
-    const auto is_related = [history](const Fork& fork) {
-      return fork.HasId(history) || fork.restored_id == history;
-    };
     if (plan.current_bytes != 0 && !status.is_started() &&
-        (history == 0 || std::ranges::none_of(status.history, is_related)))
+        !IsDescendant(status.history, source_.FindHistory()))
       Say("Warning: this backup is not from this cluster's history. Check --endpoints.");
     return {};
   }
@@ -212,7 +216,7 @@ class Restorer {
     int64_t start_revision = 0;
     Fault fault = source_.ChooseStartRevision(
         status.revision, status.testimony.value_or(restore::Testimony()).highest_revision, &start_revision);
-    if (fault.code == kOk) fault = undo_.Complete(status);
+    if (fault.code == kOk) fault = undo_.Complete(survey_, status);
     undo_command_ = undo_.command();
     return fault.code == kOk ? run_.Start(start_revision, undo_command_) : fault;
   }
@@ -323,7 +327,11 @@ Fault StartEmpty(const Context& context) {
   const std::optional<restore::Testimony> testimony = run.status().testimony;
   if (!testimony.has_value())
     return ReportOutcome(context, false, "The cluster is not waiting. Nothing was changed.");
+  const uint64_t history = GetHistoryId(run.status().history);
   if (fault = run.StartEmpty(); fault.code != kOk) return fault;
+  if (GetHistoryId(run.status().history) != history &&
+      run.status().history.back().kind == ForkKind::kOnlineRestore)
+    return {kError, "another command has restored the cluster meanwhile. Nothing was changed"};
   return ReportOutcome(
       context, true,
       "The cluster starts empty. It had waited, because " + EscapeControls(testimony->objection) + ".");

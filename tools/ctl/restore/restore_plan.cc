@@ -20,7 +20,10 @@ Fault ReadClosedPrefixes(Client* client, PrefixRules* rules) {
 }  // namespace
 
 Fault RestorePlan::Compare(const RestoreStatus& status) {
-  scope_ = {.mode = RewindScope::Mode::kRestore};
+  // Only the cluster that granted a lock can know of its release.
+  scope_ = {
+      .mode = RewindScope::Mode::kRestore,
+      .returns_locks = status.testimony.has_value() || !IsDescendant(status.history, source_->FindHistory())};
   if (Fault fault = ReadClosedPrefixes(client_, &scope_.closed_prefixes); fault.code != kOk) return fault;
   compared_ = RewindPlan();
   compared_revision_ = status.revision;
@@ -97,7 +100,7 @@ Fault WriteEarlierKeys(Client* client, RestoreRun* run) {
                  /*keys_only=*/false);
   RewindPlan plan;
   const Fault fault = PlanRewind(
-      client, {.mode = RewindScope::Mode::kAbort},
+      client, {.mode = RewindScope::Mode::kAbort, .returns_locks = true},
       [&pages](mvccpb::KeyValue* out) { return pages.ReadNext(out); }, &plan);
   return fault.code != kOk ? fault
                            : run->Write(plan.changes, [](KeyChange*, int64_t*, bool*) { return Fault{}; });

@@ -3,8 +3,10 @@
 
 #include <algorithm>
 #include <chrono>
+#include <filesystem>
 #include <format>
 
+#include "absl/strings/str_join.h"
 #include "backup/read/remote_backup.h"
 #include "commands.h"
 #include "output/quoting.h"
@@ -28,16 +30,22 @@ bool HasUploaded(const keywaypb::MemberReport& report, const RestoreStatus& stat
 
 }  // namespace
 
-bool UndoBackup::AwaitUpload(const RestoreStatus& status) {
+bool UndoBackup::AwaitUpload(const Survey& survey, const RestoreStatus& status) {
   constexpr std::chrono::milliseconds kPause{50};
   const Deadline deadline = client_->Timeout();
   do {
     keywaypb::InspectClusterResponse cluster;
-    const auto has_uploaded = [&status](const keywaypb::MemberReport& report) {
-      return HasUploaded(report, status);
-    };
-    if (client_->Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) == kOk &&
-        std::ranges::any_of(cluster.members(), has_uploaded)) {
+    if (client_->Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk) continue;
+    for (const keywaypb::MemberReport& report : cluster.members()) {
+      // Each member may have its own destination, and the leader may have changed.
+      const auto uploader = std::ranges::find_if(survey.members, [&report](const MemberView& one) {
+        return one.member.id() == report.member().id();
+      });
+      if (!HasUploaded(report, status) || uploader == survey.members.end() ||
+          uploader->OptionValues("backup", "to").empty())
+        continue;
+      destination_ = uploader->OptionValues("backup", "to").front();
+      s3_endpoint_ = absl::StrJoin(uploader->OptionValues("backup", "s3_endpoint"), "");
       return true;
     }
   } while (std::chrono::steady_clock::now() < deadline &&
@@ -56,15 +64,12 @@ Fault UndoBackup::SaveFile(const std::string& file, const std::string& base) {
 Fault UndoBackup::Prepare(const Survey& survey, const RestoreStatus& status) {
   // A cluster that waits has never taken a write.
   if (flags_.file == "none" || status.testimony.has_value()) return {};
-  const auto uploader = std::ranges::find_if(survey.members, [](const MemberView& one) {
-    return one.Count("keyway_backup_uploader") > 0 && !one.OptionValues("backup", "to").empty();
-  });
-  if (flags_.file.empty() && uploader != survey.members.end() && AwaitUpload(status)) {
-    destination_ = uploader->OptionValues("backup", "to").front();
-    for (const std::string& endpoint : uploader->OptionValues("backup", "s3_endpoint"))
-      s3_endpoint_ = endpoint;
+  const auto is_uploader = [](const MemberView& one) { return one.Count("keyway_backup_uploader") > 0; };
+  if (flags_.file.empty() && std::ranges::any_of(survey.members, is_uploader) && AwaitUpload(survey, status))
     return {};
-  }
+  // It may be the source, or the only copy of the state before an earlier restore.
+  if (std::error_code unused; ParseS3Url(flags_.file) || std::filesystem::exists(flags_.file, unused))
+    return {kError, "--undo-file must name a local file that does not exist yet"};
   file_ = flags_.file.empty() ? std::format("keyway-before-restore-{}-{}.db",
                                             HexId(GetHistoryId(status.history)), status.revision)
                               : flags_.file;
@@ -75,16 +80,19 @@ Fault UndoBackup::Prepare(const Survey& survey, const RestoreStatus& status) {
   return SaveFile(file_, "");
 }
 
-Fault UndoBackup::Complete(const RestoreStatus& frozen) {
+Fault UndoBackup::Complete(const Survey& survey, const RestoreStatus& frozen) {
   if (!destination_.empty()) {
-    command_ = "keywayctl restore " + QuoteSource(destination_) + " --history " +
-               HexId(GetHistoryId(frozen.history));
+    if (!AwaitUpload(survey, frozen)) {
+      return {kError,
+              "the continuous backup has not received the last writes. To save them to a file instead, add "
+              "--undo-file FILE"};
+    }
+    // The revision makes the command refuse a copy of the folder that ends early.
+    command_ = std::format("keywayctl restore {} --history {} --revision {}", QuoteSource(destination_),
+                           HexId(GetHistoryId(frozen.history)), frozen.revision);
     if (ParseS3Url(destination_) && !s3_endpoint_.empty())
       command_ += " --s3-endpoint " + QuoteForShell(s3_endpoint_);
-    if (AwaitUpload(frozen)) return {};
-    return {kError,
-            "the continuous backup has not received the last writes. To save them to a file instead, add "
-            "--undo-file FILE"};
+    return {};
   }
   if (file_.empty() || frozen.revision == file_revision_) return {};
   if (!command_.empty()) {

@@ -26,13 +26,13 @@ class UndoBackup {
   // Does the slow part while the cluster still serves.
   Fault Prepare(const Survey& survey, const RestoreStatus& status);
   // Adds the last writes. `frozen` is the status of the frozen cluster.
-  Fault Complete(const RestoreStatus& frozen);
+  Fault Complete(const Survey& survey, const RestoreStatus& frozen);
   // After Complete(), it is the command that returns to the state before the restore, or empty if there is none.
   [[nodiscard]] const std::string& command() const { return command_; }
 
  private:
-  // Returns whether the continuous backup has reached `status` within --command-timeout.
-  bool AwaitUpload(const RestoreStatus& status);
+  // Returns whether the continuous backup has reached `status` within --command-timeout, and notes its destination.
+  bool AwaitUpload(const Survey& survey, const RestoreStatus& status);
   Fault SaveFile(const std::string& file, const std::string& base);
 
   Client* const client_;

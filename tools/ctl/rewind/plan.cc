@@ -38,7 +38,7 @@ class RewindPlanner {
     // Recreating a lock that was released would block all other clients.
     const bool is_released_lock =
         maybe_current == nullptr && IsLockKey(maybe_earlier->key(), maybe_earlier->lease());
-    if (is_released_lock && scope_.mode != RewindScope::Mode::kAbort) return {};
+    if (is_released_lock && !scope_.returns_locks) return {};
     if (scope_.mode != RewindScope::Mode::kRewind)
       return PlanReplacement(maybe_earlier, maybe_current, std::move(change));
     if (maybe_current != nullptr && IsNewerThanBackup(maybe_earlier, *maybe_current)) {
@@ -59,7 +59,8 @@ class RewindPlanner {
     return maybe_current != nullptr && maybe_current->lease() != 0;
   }
 
-  // All leases end with a restore, so a key that has one goes by itself, unless the earlier state has it for good.
+  // All leases end with a restore, so a key that has one goes by itself, unless the earlier state has it for good
+  // or under the same lease.
   Fault PlanReplacement(const mvccpb::KeyValue* maybe_earlier, const mvccpb::KeyValue* maybe_current,
                         KeyChange change) {
     KeyChange::Head& head = change.head;
@@ -74,7 +75,13 @@ class RewindPlanner {
       ++plan_->unchanged_keys;
       return {};
     }
-    if (is_restore && HasLease(maybe_current) && (maybe_earlier == nullptr || HasLease(maybe_earlier))) {
+    // A claim keeps its place in the queue, because its owner may hold the lock.
+    const auto is_replaceable = [&] {
+      if (maybe_earlier == nullptr) return false;
+      return !HasLease(maybe_earlier) || (maybe_earlier->lease() == maybe_current->lease() &&
+                                          !IsLockKey(change.key, maybe_current->lease()));
+    };
+    if (is_restore && HasLease(maybe_current) && !is_replaceable()) {
       head.kind = KeyChange::kLeased;
     } else if (maybe_earlier == nullptr) {
       head.kind = KeyChange::kDelete;

@@ -20,14 +20,16 @@ struct RewindScope {
   // A rewind writes as a client does. The other two also return create_revision and version, and need a closed cluster.
   enum class Mode : uint8_t {
     kRewind,
-    kRestore,  // Keys with a lease stay, and locks do not return. The plan has no values, because the backup has them.
-    kAbort,  // Every key returns.
+    kRestore,  // Keys under another lease stay. The plan has no values, because the backup has them.
+    kAbort,    // Every key returns.
   };
 
   Mode mode = Mode::kRewind;
   std::string prefix, to_prefix;  // They are equal unless the keys are written elsewhere.
   KeySelection selection;
   bool is_missing_only = false;
+  // A lock that the cluster lacks returns too. Otherwise it counts as released.
+  bool returns_locks = false;
   // A key whose lease has ended is written without one, instead of being skipped.
   bool detaches_leases = false;
   // If the earlier keys are older than requested, this is the requested revision. Otherwise it is 0.

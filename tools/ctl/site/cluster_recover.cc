@@ -13,6 +13,7 @@
 
 #include "absl/strings/str_split.h"
 #include "cli/password.h"
+#include "keyway/restore.h"
 #include "output/json.h"
 #include "output/output.h"
 #include "site/failover.h"
@@ -125,14 +126,18 @@ class ClusterRecovery {
         ", so it needs no recovery. Replace a lost member with `keywayctl member remove` and `member add`");
   }
 
-  // A node that was emptied or replaced may answer at a lost member's URL.
-  [[nodiscard]] bool IsReplaced(const SurveyedMember& member) const {
+  [[nodiscard]] Context MakeAnonymousContext() const {
     Context anonymous = context_;
     anonymous.flags.user.clear();
     anonymous.flags.token.clear();
+    return anonymous;
+  }
+
+  // A node that was emptied or replaced may answer at a lost member's URL.
+  [[nodiscard]] bool IsReplaced(const SurveyedMember& member) const {
     etcdserverpb::StatusResponse status;
-    return Client(anonymous, {member.endpoint}).Call(kStatus, etcdserverpb::StatusRequest(), &status) ==
-               kOk &&
+    return Client(MakeAnonymousContext(), {member.endpoint})
+                   .Call(kStatus, etcdserverpb::StatusRequest(), &status) == kOk &&
            status.header().member_id() != member.id;
   }
 
@@ -174,7 +179,7 @@ class ClusterRecovery {
     }
     Say("The cluster continues with the data of " + candidate.name + ". Its voters will be " +
         JoinMemberNames(ChooseVoters()) + ".");
-    Say("Complete up to: " + candidate.DescribeCompleteTime());
+    if (candidate.status.complete_until_us() != 0) Say("Complete up to: " + candidate.DescribeCompleteTime());
     Say("Later writes that only the lost voters have will be missing. All watches and leases end.");
     Say("If the lost voters are only cut off, they keep serving until they reach a survivor. Stop them if "
         "you can.");
@@ -227,24 +232,41 @@ class ClusterRecovery {
                                                  ". It is safe to run the command again");
   }
 
+  // Returns why the cluster refuses clients although it has a leader, or an empty text.
+  [[nodiscard]] std::string ExplainClosure(const SurveyedMember& leader) const {
+    etcdserverpb::RangeRequest request;
+    request.set_key("health");
+    request.set_serializable(true);
+    etcdserverpb::RangeResponse response;
+    Client client(MakeAnonymousContext(), {leader.endpoint});
+    if (client.Call(kRange, request, &response) == kOk) return "";
+    const std::string& text = client.status().text;
+    return text.starts_with(restore::kRefusalPrefix) ? text.substr(restore::kRefusalPrefix.size()) : "";
+  }
+
   [[nodiscard]] int Finish(bool is_new) const {
     const SurveyedMember& leader = *survey_.FindLeader();
     const std::string voters = JoinMemberNames(survey_.Select(&SurveyedMember::is_voter));
+    const std::string closure = ExplainClosure(leader);
     if (context_.flags.is_json()) {
       PrintJson({{"changed", is_new},
+                 {"closed", !closure.empty()},
                  {"leader", leader.name},
                  {"fork_revision", leader.status.fork_revision()},
                  {"revision", leader.revision()}});
     } else if (is_new) {
-      Say("The cluster serves again. Its voters are " + voters + ".");
+      Say((closure.empty() ? "The cluster serves again." : "The cluster has a leader again.") +
+          (" Its voters are " + voters + "."));
       Say(std::format("The revision jumped from {} to {}.", leader.status.fork_revision(),
                       leader.status.compact_revision()));
-      Say("Start the lost members with empty data directories, and they become voters again. If one returns "
-          "with its data, run "
-          "`keywayctl site rejoin`.");
+      Say("If [cluster] state is \"auto\", start the lost members with empty data directories, and they "
+          "become voters "
+          "again. Otherwise replace each with `keywayctl member remove` and `member add`.");
+      Say("If one returns with its data, run `keywayctl site rejoin`.");
     } else {
       Say("The cluster has a leader. Its voters are " + voters + ". Nothing was changed.");
     }
+    if (!closure.empty()) Say("It still refuses clients: " + closure + ".");
     return kOk;
   }
 
