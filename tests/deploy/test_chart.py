@@ -309,7 +309,7 @@ def test_a_map_or_list_without_entries_is_empty(render):
 
 
 def test_the_recovery_pod_of_the_manual_opens_the_data_of_the_first_member(render):
-    block = read_blocks("docs/start/helm.md#Recover from a lost majority", "yaml")[0]
+    block = read_blocks("docs/operate/offline-recovery.md#Recover a member of a Helm release", "yaml")[0]
     recovery, objects = yaml.safe_load(block)["spec"], render(tls=NO_TLS)
     member = pod_template(objects)["spec"]
 

@@ -7,13 +7,13 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from harness.backups import restore
 from harness.client import rpc
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.fault_matrix.row import Expected, Steps, row
 from harness.fault_matrix.scene import Scene, add_lines, put, restart
 from harness.mock_http import Request
+from harness.online_restore import restore_online, restore_until
 from harness.strict_s3 import StrictStore, error, secret_of
 
 
@@ -134,8 +134,7 @@ def backups_in_local_folders(scene: Scene) -> Steps:
     restart(victim)
 
 
-@row("cluster_began_empty")
-def empty_start_beside_the_backups(scene: Scene) -> Steps:
+def lose_the_disk_beside_the_backups(scene: Scene) -> tuple[Any, str]:
     node = scene.make_cluster(1).one
     folder = scene.cluster.directory / "backups"
     add_lines(node, *make_section(folder))
@@ -144,13 +143,40 @@ def empty_start_beside_the_backups(scene: Scene) -> Steps:
     wait_until_saved(node)
     node.kill()
     shutil.rmtree(node.data_dir)
-    node.start()
+    return node.launch(), str(folder)
+
+
+@row("new_cluster_waiting")
+def lost_disk_beside_the_backups(scene: Scene) -> Steps:
+    node, folder = lose_the_disk_beside_the_backups(scene)
+    finding = yield Expected("cluster", "earlier data may exist")
+    scene.follow(finding, "restore SOURCE", "--yes", SOURCE=folder)
+    assert node.client.get(b"/app/color").kvs[0].value == b"blue"
+
+
+@row("cluster_began_empty")
+def empty_start_beside_the_backups(scene: Scene) -> Steps:
+    node, folder = lose_the_disk_beside_the_backups(scene)
+    scene.run_ctl("restore", "--start-empty")
     finding = yield Expected("cluster", "began empty")
-    scene.expect_advice(finding, "keep all backup files", "snapshot restore FOLDER --config FILE --dry-run")
-    likely = re.findall(r"--history=\w+", restore(node, folder, "--dry-run", code=3))[0]
-    node.kill()
-    restore(node, folder, likely, "--replace")
-    node.start()
+    scene.expect_advice(finding, "keep all backup files", "keywayctl restore FOLDER --dry-run")
+    likely = re.findall(r"--history=\w+", restore_online(node, folder, "--dry-run", code=3))[0]
+    restore_online(node, folder, likely)
+    assert node.client.get(b"/app/color").kvs[0].value == b"blue"
+
+
+@row("restore_unfinished")
+def killed_restore(scene: Scene) -> Steps:
+    node = scene.start(1).one
+    backup = scene.cluster.directory / "backup.db"
+    put(node, b"/app/color", b"blue")
+    scene.run_ctl("snapshot", "save", backup)
+    put(node, b"/app/color", b"red")
+    with restore_until("start", node, scene.cluster.directory, backup):
+        pass
+    finding = yield Expected("cluster", "a restore has not finished")
+    scene.expect_advice(finding, "keywayctl restore --abort")
+    scene.follow(finding, "restore /", "--yes")
     assert node.client.get(b"/app/color").kvs[0].value == b"blue"
 
 

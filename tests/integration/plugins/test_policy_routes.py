@@ -99,6 +99,8 @@ ROWS = [
     *denied(
         "failover", "keyway/site/failover", *({"action": name} for name in ("READ", "REJOIN", "PROMOTE"))
     ),
+    *harmless("restore", "keyway/restore"),
+    *denied("restore", "keyway/restore", *({"action": action} for action in range(1, 9))),
     *denied("member_add", "cluster/member/add", {"peerURLs": ["no URL"], "isLearner": True}),
     *denied("member_update", "cluster/member/update", {"ID": 1, "peerURLs": ["no URL"]}),
     *harmless("member_list", "cluster/member/list"),

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`keywayctl member recover`, step by step as docs/operate/disaster-recovery.md has it."""
+"""`keywayctl member recover`, step by step as docs/operate/offline-recovery.md has it."""
 
 import json
 import os

@@ -18,8 +18,8 @@ from operations.year.deployment import YearDeployment, find_command
 BACKUP = "docs/operate/backup.md"
 COMPACTION = "docs/operate/compaction.md"
 ENGINES = "docs/operate/storage-engines.md#Change a member's engine"
-RECOVERY = "docs/operate/disaster-recovery.md#Recover from a lost majority"
-RESTORE = f"{BACKUP}#Restore a backup"
+RECOVERY = "docs/operate/offline-recovery.md#Recover from a lost majority"
+RESTORE = "docs/operate/offline-recovery.md#Restore a backup"
 TLS = "docs/operate/tls.md"
 CONFIG_FLAG = "--config /etc/keyway/keyway.toml"
 
@@ -292,7 +292,7 @@ def restore_to_a_time(deployment: YearDeployment) -> None:
 
 
 def restore_after_an_empty_start(deployment: YearDeployment) -> None:
-    """All disks are lost, and the members bootstrap an empty cluster, which writes to the same backup destination."""
+    """All disks are lost, and the operator lets the empty cluster start, which writes to the same backup destination."""
     voters = [node for node in deployment.members if node not in deployment.standbys]
     (group,) = json.loads(run_ctl(voters[0], "cluster", "history", "-w", "json").stdout)
     kept = wait_for_backup(deployment)
@@ -302,6 +302,11 @@ def restore_after_an_empty_start(deployment: YearDeployment) -> None:
     deployment.model.announce_loss(kept)
     for node in voters:
         node.launch()
+    deployment.wait(
+        "the operator opens the waiting cluster",
+        lambda: "starts empty" in run_ctl(voters, "restore", "--start-empty", code=None).stdout,
+        interval=0.5,
+    )
     deployment.wait(
         "doctor reports the empty start",
         lambda: "cluster_began_empty" in run_ctl(voters, "doctor", "-w", "json", code=None).stdout,
