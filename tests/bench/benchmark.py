@@ -50,7 +50,7 @@ def find_task_option_error(arguments: argparse.Namespace) -> str | None:
     groups = [GROUPS[name] for name in arguments.only if GROUPS[name].tasks]
     if arguments.megabytes is not None and arguments.megabytes < MEGABYTES_MIN:
         return f"--megabytes must be at least {MEGABYTES_MIN}"
-    if arguments.megabytes and not groups:
+    if arguments.megabytes and not any("megabytes" in GROUPS[name].parameters for name in arguments.only):
         return "--megabytes applies to none of the groups in --only"
     if arguments.value_bytes is not None:
         if not VALUE_BYTES_MIN <= arguments.value_bytes <= VALUE_BYTES_MAX:
@@ -85,7 +85,7 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
         "--servers", nargs="+", choices=list(servers.OPTIONS), help="measure only these servers of each group"
     )
     add("--nodes", type=int, metavar="N", help="run the Kubernetes workloads with this many nodes")
-    add("--megabytes", type=int, metavar="N", help="run an operator's tasks on a store of this size")
+    add("--megabytes", type=int, metavar="N", help="use a store of this size")
     add(
         "--value-bytes",
         type=int,

@@ -12,6 +12,7 @@ from kubernetes_workload import Workload, measure_workload
 from light_traffic import VALUE_BYTES
 from operator_tasks import TASKS, measure_tasks
 from quiet_cluster import measure_quiet_cluster
+from recovery import measure_recovery
 from results import Figures, TaskResult
 from split import measure_closed_put, measure_split
 from sustained import measure_sustained
@@ -57,9 +58,10 @@ class Group:
     ) -> list[dict[str, int]]:
         """Returns the parameters for each selected kind of traffic. Light traffic has no nodes."""
         chosen = self.choose_parameters(is_quick, nodes)
+        if "megabytes" in chosen:
+            chosen["megabytes"] = megabytes or chosen["megabytes"]
         if not self.tasks:
             return [chosen]
-        chosen["megabytes"] = megabytes or chosen["megabytes"]
         light = {"nodes": 0} | ({} if value_bytes in (None, VALUE_BYTES) else {"value_bytes": value_bytes})
         return [chosen | (light if kind == "light" else {}) for kind in self.traffic if kind in traffic]
 
@@ -130,6 +132,9 @@ GROUPS = {
         rounds=3,
         compared=("keyway",),
         is_default=False,
+    ),
+    "recovery": Group(
+        measure_recovery, {"megabytes": 2000}, {"megabytes": 10}, compared=("keyway",), is_default=False
     ),
     "closed-put": Group(
         measure_closed_put,

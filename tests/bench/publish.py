@@ -40,6 +40,7 @@ BLOCKS: dict[str, dict[str, ListTables]] = {
         "sustained": combine(tables.format_sustained),
         "operator": task_tables.list_operator_tables,
         "split": combine(tables.format_split),
+        "recovery": combine(tables.format_recovery),
     },
 }
 PRINTED_BLOCKS = [

@@ -115,6 +115,17 @@ SPLIT_ROWS = [
     Row("closed-put", "open_per_second", "Put, 1,000 in flight, no closed prefix: requests/s"),
     Row("closed-put", "closed_per_second", "The same with {prefixes} closed prefixes"),
 ]
+RECOVERY_ROWS = [
+    Row("recovery", "etcd_s", "{megabytes:,} MB: etcd's restore, from the stop to the first read, s"),
+    Row("recovery", "pause_s", "`restore` of a store that differs in 1% of its keys: pause, s"),
+    Row("recovery", "pause_ratio", "That pause / etcd's restore"),
+    Row("recovery", "command_s", "The whole command, s"),
+    Row("recovery", "heap_mib", "The command's peak heap, MiB"),
+    Row("recovery", "empty_s", "`restore` into an empty cluster: the whole command, s"),
+    Row("recovery", "empty_ratio", "That time / etcd's restore"),
+    Row("recovery", "empty_heap_mib", "That command's peak heap, MiB"),
+    Row("recovery", "recover_s", "From `cluster recover` to the first write, s"),
+]
 
 
 def format_number(value: float) -> str:
@@ -269,17 +280,25 @@ def format_cluster(results: Results) -> list[str]:
     return format_rows(results, CLUSTER_ROWS)
 
 
-def format_split(results: Results) -> list[str]:
+def format_keyway_rows(results: Results, selected: Sequence[Row]) -> list[str]:
     rows = [
         [
             row.title.format(**samples[0].parameters),
             format_median(samples, row.figure, True),
             str(len(samples)),
         ]
-        for row in SPLIT_ROWS
+        for row in selected
         if (samples := results.select(row.group))
     ]
     return format_table(["Measurement", "Result", "Samples"], rows)
+
+
+def format_split(results: Results) -> list[str]:
+    return format_keyway_rows(results, SPLIT_ROWS)
+
+
+def format_recovery(results: Results) -> list[str]:
+    return format_keyway_rows(results, RECOVERY_ROWS)
 
 
 def format_quiet(results: Results) -> list[str]:
