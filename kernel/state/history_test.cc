@@ -43,6 +43,7 @@ Membership MakeThreeSites(uint32_t cluster_version) {
 TEST(HistoryRecord, SurvivesItsEncodingAndRejectsTruncatedBytes) {
   HistoryRecord history = {MakeTestFailover()};
   history[0].id = UINT64_MAX;
+  history[0].restored_id = 7;
   const std::string bytes = EncodeHistory(history);
   EXPECT_EQ(DecodeHistory(bytes + bytes), HistoryRecord(2, history[0]));
   for (size_t size = 0; size < bytes.size(); ++size)

@@ -68,8 +68,8 @@ TEST(Rules, AFullTableStillAllowsReplacingAndRemoving) {
 TEST(Rules, TheTotalSizeIsLimited) {
   Rules rules;
   const std::string value(KW_RULE_VALUE_BYTES_MAX - 1, 'v');
-  // The record of the history does not count.
-  for (uint32_t kind = 1; kind <= (kRulesBytesMax / KW_RULE_VALUE_BYTES_MAX) + 1; ++kind) {
+  // The record of the history and the rules of a restore do not count.
+  for (uint32_t kind = 1; kind <= (kRulesBytesMax / KW_RULE_VALUE_BYTES_MAX) + 2; ++kind) {
     ASSERT_TRUE(rules.Set(MakeRule(kind, "n", value)).ok());
   }
   EXPECT_EQ(rules.Set(MakeRule(1, "n", value + "v")), Failure(KW_DETAIL_TOO_MANY_RULES));

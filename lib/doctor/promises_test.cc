@@ -141,7 +141,7 @@ TEST_F(Promises, AnEmptyStartBesideBackupsIsCriticalAndMovesNoFile) {
   AddMetric(0, "keyway_backup_cluster_began_empty 1");
   EXPECT_EQ(ListCauses(), "cluster_began_empty cluster");
   EXPECT_EQ(Diagnose(survey_).findings.front().severity(), "critical");
-  EXPECT_TRUE(Has(TextOf(survey_), "restore-a-backup"));
+  EXPECT_TRUE(Has(TextOf(survey_), "keywayctl restore FOLDER"));
 }
 
 TEST_F(Promises, AMemberThatReceivesASnapshotShowsItsProgress) {

@@ -36,7 +36,10 @@ FIGURES = [
     *task_tables.COLUMNS,
     "seconds",
     "store_mib",
-    *(row.figure for row in tables.REQUEST_ROWS + tables.CLUSTER_ROWS + tables.SPLIT_ROWS),
+    *(
+        row.figure
+        for row in tables.REQUEST_ROWS + tables.CLUSTER_ROWS + tables.SPLIT_ROWS + tables.RECOVERY_ROWS
+    ),
     *(f"{load}.{name}" for load in tables.LOADS for name in tables.QUIET_COLUMNS),
     *(f"{fault}.{name}" for fault in FAULTS for name in ("writes", "median_ms", "p99_ms")),
 ]

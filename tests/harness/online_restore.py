@@ -9,6 +9,7 @@ from typing import Any
 from harness import paths
 from harness.background import Background
 from harness.client import grpc, rpc
+from harness.cluster import wait_settled, wait_until
 from harness.ctl import run_ctl
 from harness.suspension import Suspension
 
@@ -38,6 +39,16 @@ def restore_until(
         with Background(folder / "restore", [str(word) for word in words]) as command:
             suspension.wait_until_suspended(command)
             yield suspension
+
+
+def start_empty(*nodes: Any) -> None:
+    """Starts a new cluster beside earlier backups, with the operator's statement."""
+    for node in nodes:
+        node.launch()
+    wait_until(
+        "the cluster opens", lambda: run_ctl(nodes, "restore", "--start-empty", code=None).returncode == 0
+    )
+    wait_settled(nodes)
 
 
 def read_keys(node: Any) -> dict[bytes, tuple[bytes, int, int, int]]:

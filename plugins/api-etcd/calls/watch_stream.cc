@@ -477,7 +477,7 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
   watch->phase = Phase::kCompacted;
   io_->RemoveOutstanding();
   // Patroni 3 and etcd3gw ignore the cancellation. After a restore or a recovery of etcd, the broken connection wakes them.
-  if (was_created && is_half_closed_ && stream_->is_of_gateway() && watches_.size() == 1 && opening_.empty()) stream_->FinishOk();
+  if (was_created && stream_->is_half_closed && stream_->is_of_gateway() && watches_.size() == 1 && opening_.empty()) stream_->FinishOk();
 }
 
 void WatchStream::SendEvents(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch) {

@@ -34,7 +34,7 @@ class WatchStream final : public StreamHandler {
   static void Dispatch(IoThread* io, const kw_delivery& delivery, size_t first, size_t count);
 
   void OnMessage(kw_slice message) override;
-  void OnHalfClose() override { is_half_closed_ = true; }
+  void OnHalfClose() override {}
   void OnConsumed() override;
   bool WantsMessages() const override { return answer_count_ < kWatchAnswersMax && !deferred_.has_value(); }
   void Stop() override;
@@ -162,7 +162,6 @@ class WatchStream final : public StreamHandler {
   StreamTimer ask_progress_timer_;
   StreamTimer owed_progress_timer_;
   bool is_redirectable_ = false;
-  bool is_half_closed_ = false;
   bool is_stopped_ = false;
 };
 

@@ -113,6 +113,12 @@ bool RequestHead::Keeps(const HeadField& field) const {
          std::none_of(kept.begin(), kept.end(), [&](const auto& one) { return one.first == field.name; });
 }
 
+void RequestHead::ReadTimeout(std::string_view value) {
+  std::string error;
+  timeout_ns_ = ParseTimeoutNs(value, &error);
+  if (!error.empty()) MakeText().error = std::move(error);
+}
+
 void RequestHead::Read(const HeadField& field) {
   const std::string_view value = field.value;
   if (keeps_fields_ && Keeps(field)) MakeText().fields.emplace_back(field.name, value);
@@ -143,12 +149,9 @@ void RequestHead::Read(const HeadField& field) {
       is_grpc_ = field.says == Says::kGrpc;
       if (value != kGrpcType || has_text()) MakeText().content_type = value == kGrpcType ? "" : value;
       break;
-    case Says::kTimeout: {
-      std::string error;
-      timeout_ns_ = ParseTimeoutNs(value, &error);
-      if (!error.empty()) MakeText().error = std::move(error);
+    case Says::kTimeout:
+      ReadTimeout(value);
       break;
-    }
     case Says::kEncoding:
       if (value.empty() || value == "identity") break;
       encoding_ = value == "gzip" ? Encoding::kGzip : Encoding::kOther;

@@ -103,6 +103,7 @@ class RequestHead {
   void DropText() { maybe_text_.reset(); }
 
  private:
+  void ReadTimeout(std::string_view value);
   static const Text kNoText;
   Text& MakeText();
   void Read(const HeadField& field);

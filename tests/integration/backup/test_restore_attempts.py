@@ -72,8 +72,11 @@ def test_etcdutl_restores_tls_members_and_names_the_cluster(backup, tmp_path):
     (tmp_path / "etcdutl").symlink_to(paths.KEYWAYCTL)
     members = ["a=https://127.0.0.1:1", "b=https://127.0.0.1:2"]
     flags = ["snapshot", "restore", backup, f"--initial-cluster={','.join(members)}"]
-    result = json.loads(ctl(*flags, "--name=a", "--keep-revisions", "-w", "json", cwd=tmp_path))
+    result = json.loads(ctl(*flags, "--name=a", "-w", "json", cwd=tmp_path, program=tmp_path / "etcdutl"))
     assert result["voters"] == members
+    # keywayctl ends the sessions, so its members must not form a cluster with those of etcdutl.
+    own = ctl(*flags, "--name=a", "--keep-revisions", "--data-dir=own", "-w", "json", cwd=tmp_path)
+    assert json.loads(own)["clusterId"] != result["clusterId"]
 
     command = [tmp_path / "etcdutl", *flags, "--name=b"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True, timeout=60)

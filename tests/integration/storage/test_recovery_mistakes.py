@@ -10,6 +10,7 @@ import pytest
 from harness.client import rpc
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.ctl import run_ctl
+from harness.online_restore import start_empty
 from harness.rewind import compact_after_backup, read_clock
 
 
@@ -85,7 +86,7 @@ def test_a_restore_names_the_data_from_before_an_empty_start(node, folder):
         revision = wait_until_saved(node)
     node.stop()
     shutil.rmtree(node.data_dir)
-    node.start()
+    start_empty(node)
     wait_until_saved(node)
 
     restore = ("snapshot", "restore", folder, "--dry-run", "--config", node.config_path, "-w", "json")

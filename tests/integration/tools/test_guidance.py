@@ -40,7 +40,6 @@ def test_help_lists_each_command_once_in_a_group():
         ("status", "endpoint status"),
         ("cluster status", "endpoint status --cluster"),
         ("backup x.db", "snapshot save"),
-        ("restore x.db --data-dir d", "snapshot restore"),
         ("delete k", "del"),
         ("set a b", "put"),
         ("finalize", "cluster finalize"),
@@ -48,6 +47,11 @@ def test_help_lists_each_command_once_in_a_group():
 )
 def test_an_unknown_command_gets_the_right_suggestion(typed, suggested):
     assert f"Did you mean this?\n\tkeywayctl {suggested}\n" in run_keywayctl(*typed.split(), code=1).stderr
+
+
+def test_the_flags_of_an_offline_restore_lead_to_that_command():
+    assert "keywayctl restore --help" in run_keywayctl("restore", "x.db", "--data-dir=d", code=1).stderr
+    assert "see `snapshot restore`" in run_keywayctl("restore", "--help").stdout
 
 
 def test_keywayd_hides_internal_flags_and_points_to_etcd_flags():

@@ -430,6 +430,7 @@ void AddRestoreTargetFlags(Command* command, RestoreTargetFlags* flags, RestoreT
 
 void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_endpoint,
                         const Context* context) {
+  static int64_t ignored_map_bytes = 0;
   auto flags = std::make_shared<RestoreFlags>();
   auto target = std::make_shared<RestoreTargetFlags>();
   auto self = std::make_shared<Command*>();
@@ -476,7 +477,7 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
             "Restore beside the stopped member's store and log, and then move those into their subdirectories "
             "removed-N. The disk must hold both. No member's data is deleted.")
       ->Add("dry-run", &flags->is_dry_run, "Verify the backups and show the result, but write nothing.")
-      ->Add("initial-memory-map-size", &flags->ignored_map_bytes,
+      ->Add("initial-memory-map-size", &ignored_map_bytes,
             "Accepted for compatibility with etcdutl. It has no effect.")
       ->Add("skip-hash-check", &flags->skips_checksum, "Restore even if the checksum is missing or wrong.");
   auto from = std::make_shared<RestoreFlags>();

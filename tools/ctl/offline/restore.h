@@ -30,7 +30,6 @@ struct RestoreFlags {
   bool is_time_an_age = false;
   bool is_dry_run = false;
   bool replaces_data = false;  // Existing data is set aside.
-  int64_t ignored_map_bytes = 0;
   bool is_quiet = false;
   bool ends_sessions = false;  // The restored leases cannot be renewed.
   bool marks_as_copy = false;  // The new cluster starts as the read-only copy of a migration.
