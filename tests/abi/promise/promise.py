@@ -79,7 +79,7 @@ def compare(old, new):
         done = subprocess.run(command, capture_output=True, text=True)
     if done.returncode & 3:
         sys.exit(f"abidiff failed: {done.stderr}")
-    headed = r"struct (kw_\w+) \{\s*uint32_t size\b"
+    headed = r"struct (kw_\w+) \{\s*(?:uint32_t size|kw_request req)\b"  # A request's head has the size of the whole.
     may_grow = {name for header in headers(old) for name in re.findall(headed, text_of(header))}
     breaks, additions, subject = [], [], ""
     for line in map(str.strip, done.stdout.splitlines()):

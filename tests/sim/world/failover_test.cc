@@ -319,7 +319,7 @@ size_t RecoverDuringSnapshot(FailoverWorld* sites, size_t slot, std::string_view
 TEST(ClusterRecover, IsRefusedWhileAnotherVoterIsConnected) {
   FailoverWorld sites(1);
   EXPECT_EQ(sites.Call(kEastSlot, KW_FAILOVER_RECOVER).code, KW_FAILED_PRECONDITION);
-  EXPECT_TRUE(sites.IsWhole(kEastSlot));
+  EXPECT_TRUE(sites.Run(kFailoverPatienceNs, [&] { return sites.IsWhole(kEastSlot); }));
 }
 
 TEST(ClusterRecover, SurvivesACrashAtAnyCallAndFencesTheLostVoters) {

@@ -216,6 +216,7 @@ class RestoreWorld {
   // ---- faults and checks ----
 
   void InjectFault() {
+    CheckSnapshots();
     victim_ = random_.Below(3);
     if (random_.Chance(500'000)) return cluster_.KillMachine(victim_, /*power_loss=*/random_.Chance(500'000));
     for (const size_t other : {(victim_ + 1) % 3, (victim_ + 2) % 3}) {
@@ -227,6 +228,7 @@ class RestoreWorld {
   void Heal() {
     if (random_.Chance(500'000)) Pass(3 * kSecond);  // The others truncate their logs.
     cluster_.network().HealAll();
+    CheckSnapshots();
     const bool loses_power = random_.Chance(300'000);
     for (size_t slot = 0; slot < 3; ++slot) {
       if (loses_power && cluster_.IsUp(slot)) cluster_.KillMachine(slot, /*power_loss=*/true);
@@ -247,7 +249,7 @@ class RestoreWorld {
     for (const auto& [key, value] : values) ASSERT_EQ(value, values.begin()->second) << key;
   }
 
-  // Releases the replies, because a member keeps only a few snapshots open.
+  // Releases the replies, because a member keeps only a few snapshots open, and none when it ends.
   void CheckSnapshots() {
     for (core::Asked<kw_snapshot_request>& snapshot : snapshots_) {
       const ReplyPtr reply = std::move(snapshot.reply);
@@ -255,6 +257,7 @@ class RestoreWorld {
       RestoredValues values;
       for (const kw_snapshot_record& record :
            std::span(reply->snapshot->records, reply->snapshot->record_count)) {
+        if (record.is_delete != 0) continue;  // A restore deletes a key only to write it again.
         mvcc::RecordFields fields;
         ASSERT_TRUE(mvcc::DecodeRecord(ToView(record.record), &fields));
         values[std::string(fields.key)] = fields.value;
