@@ -3,6 +3,7 @@
 
 import contextlib
 import pathlib
+import shutil
 import subprocess
 import tempfile
 import threading
@@ -104,6 +105,8 @@ def try_node(folder, programs, config, trial):
 
 
 def try_launcher(folder, launcher, client):
+    # This new cluster would wait beside the backups of the previous test node.
+    shutil.rmtree(folder / "backups", ignore_errors=True)
     client_url, peer_url = trial_config.choose_free_urls(2)
     flags = ["--name=trial", f"--data-dir={folder}/{launcher.name}", f"--initial-cluster=trial={peer_url}"]
     flags += [f"--listen-client-urls={client_url}", f"--advertise-client-urls={client_url}"]

@@ -13,7 +13,7 @@ from harness.continuous_backup import make_section, wait_until_saved
 from harness.fault_matrix.row import Expected, Steps, row
 from harness.fault_matrix.scene import Scene, add_lines, put, restart
 from harness.mock_http import Request
-from harness.online_restore import restore_online, restore_until
+from harness.online_restore import restore_online, restore_until, start_empty
 from harness.strict_s3 import StrictStore, error, secret_of
 
 
@@ -187,7 +187,8 @@ def second_history_in_the_destination(scene: Scene) -> Steps:
     folder = scene.cluster.directory / "backups"
     add_lines(node, *make_section(folder))
     scene.start()
-    other = scene.make_cluster(1, name="other", limits=make_section(folder)).start().one
+    other = scene.make_cluster(1, name="other", limits=make_section(folder)).one
+    start_empty(other)
     prefix = f"keyway-{other.client.status().header.cluster_id:016x}-"
     wait_until_saved(other)
     other.kill()
@@ -206,7 +207,7 @@ def first_backup_unfinished(scene: Scene) -> Steps:
     ).one
     is_repaired = threading.Event()
     scene.callback(is_repaired.set)
-    store.respond = lambda request: store.serve(request) if is_repaired.wait() else None
+    store.respond = lambda request: store.serve(request) if request.method == "GET" or is_repaired.wait() else None
     node.launch()
     finding = yield Expected("cluster", "has not finished or found a backup yet")
     scene.wait_for_diagnosis("a check could not run", lambda found: found.checks["backup"] == "could_not_run")

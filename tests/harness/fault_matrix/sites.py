@@ -5,6 +5,7 @@ from typing import Any
 
 from harness.cluster import outrun, wait_until
 from harness.console_api import send
+from harness.online_restore import start_empty
 from harness.fault_matrix.row import Expected, Steps, row
 from harness.fault_matrix.scene import (
     SHORT_LOG,
@@ -41,7 +42,7 @@ def standby_without_a_copy(scene: Scene) -> Steps:
     sites = scene.make_sites(**SHORT_LOG)
     allow_late_reports(sites)
     east, west = sites.east[0], sites.west[0]
-    east.start()
+    start_empty(east)
     write_backlog(east)
     outrun(east)
     sites.link.bytes_per_s = SLOW_LINK_BYTES_PER_S

@@ -12,6 +12,7 @@ import pytest
 from harness import paths
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.ctl import run_ctl, run_keywayctl
+from harness.online_restore import start_empty
 from harness.strict_s3 import StrictStore
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -71,7 +72,7 @@ def test_commands_read_a_backup_that_exceeds_their_memory(make_cluster: Any, tmp
 
     node.stop()
     shutil.rmtree(node.data_dir)
-    node.start()
+    start_empty(node)
     wait_until_saved(node)
     node.stop()
     check_list_reads_little(folder, key)

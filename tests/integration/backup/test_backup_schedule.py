@@ -18,6 +18,7 @@ from harness.client import rpc
 from harness.cluster import free_port, wait_until
 from harness.ctl import ctl
 from harness.observers import samples_of
+from harness.online_restore import start_empty
 from harness.proxy import CuttingProxy
 from harness.s3 import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, WrongStore
 
@@ -42,7 +43,8 @@ def test_the_newest_stay_and_one_becomes_a_new_cluster(make_cluster, tmp_path, l
     foreign = "keyway-0123456789abcdef-20200101T000000Z-0123456789abcdef-1.db"
     for name in ("mine.db", foreign):
         (to / name).write_text("not this cluster's")
-    node = make_cluster(1, tls="0", observers=section(to, 'full_every = "3s"', keep=2)).one
+    node = make_cluster(1, start=False, tls="0", observers=section(to, 'full_every = "3s"', keep=2)).one
+    start_empty(node)
     seen = set()
 
     def has_deleted_some():
@@ -235,7 +237,8 @@ def test_a_bucket_keeps_the_newest_and_one_becomes_a_new_cluster(make_cluster, s
 
 
 def test_a_bucket_that_refuses_says_how_to_mend_it(make_cluster, store):
-    node = make_cluster(1, tls="0", observers=bucket_section(store, secret_key="not-it")).one
+    node = make_cluster(1, start=False, tls="0", observers=bucket_section(store, secret_key="not-it")).one
+    start_empty(node)
     wait_until("it says so", lambda: "check the access key and the secret key" in node.log())
     assert "not-it" not in node.log()
     plugins = ctl("plugin", "list", "--running", "-w", "json", node=node)

@@ -19,6 +19,7 @@ from harness.client import rpc
 from harness.cluster import Cluster, wait_until
 from harness.continuous_backup import IntermittentStore
 from harness.ctl import ctl, run_ctl
+from harness.online_restore import start_empty
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -245,8 +246,9 @@ def test_restore_from_refuses_to_choose_between_two_clusters(
     recording, folder, make_cluster, label, has_labels
 ):
     stranger = make_cluster(
-        1, name=f"{label}-other", tls="0", encryption="0", observers=make_section(folder)
+        1, start=False, name=f"{label}-other", tls="0", encryption="0", observers=make_section(folder)
     ).one
+    start_empty(stranger)
     stranger.client.put(b"owner", b"stranger")
     wait_until_saved(stranger)
     stranger.stop()

@@ -144,7 +144,9 @@ def test_restore_from_bumps_above_an_earlier_restore(node, folder):
     node.state = "auto"
     node.cluster_options = [f'restore_from = ["{base}"]', f"restore_flags = {json.dumps(BUMP)}"]
 
-    assert node.start().client.revision() == 3001
+    # The folder has later writes, so the cluster waits at that revision.
+    node.launch().wait_for_log("new_cluster_waiting")
+    assert node.client.status().header.revision == 3001
 
 
 def compare(*flags, timeout="60s"):

@@ -13,6 +13,7 @@ from harness.auto import lose_disk, wait_for_log
 from harness.cluster import wait_until
 from harness.ctl import run_ctl
 from harness.doctor import MACHINE_FINDINGS, STALL_FINDINGS, diagnose
+from harness.online_restore import start_empty
 from harness.sites import TwoSites
 
 pytestmark = pytest.mark.slow
@@ -30,11 +31,11 @@ def check_joined(node: Any) -> None:
     assert node.log().count("cluster_bootstrapped") <= 1
 
 
-def test_a_first_start_needs_no_standby_and_a_reinstalled_site_joins(label: str) -> None:
+def test_a_site_starts_without_its_standby_on_request_and_a_reinstalled_site_joins(label: str) -> None:
     with TwoSites(label, east=1, west=1, tls="1") as sites:
         east, west = sites.east[0], sites.west[0]
-        east.start().client.put(b"kept", b"1")
-        assert "bootstrap_without_standbys" in east.log()
+        start_empty(east)
+        east.client.put(b"kept", b"1")
         west.launch()
         sites.wait_for_primary("east")
         wait_until(
@@ -65,7 +66,7 @@ def test_status_fails_if_a_site_has_started_empty_while_the_standby_was_down(lab
         east, west = start_with_key(sites)
         west.stop()
         lose_disk(east)
-        east.start()
+        start_empty(east)
         wait_until("east has its site", lambda: run_ctl([east], "site", "status", code=None).stdout)
         west.launch()
         wait_until("west responds", lambda: west.client.status().header.cluster_id)

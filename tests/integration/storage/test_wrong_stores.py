@@ -102,7 +102,7 @@ def test_a_node_stops_though_the_name_server_of_its_bucket_is_gone(make_cluster)
     node = cluster.one
     node.wrapper = ["env", paths.format_preload("no_name_server")]
     node.wrapper += ["ASAN_OPTIONS=verify_asan_link_order=0"]  # Otherwise its runtime must come first.
-    node.start()
+    node.launch()
     wait_until("it asks", lambda: "the name server is gone" in node.log())
 
     assert node.stop() == 0
