@@ -71,7 +71,7 @@ void LockDelay::Tick() {
     if (answer && answer.IsLeft()) answer.Fail(kLeft);
     if (answer && (at->first <= now_ms || !has_rule || is_impaired)) {
       answer.WaitAgain();
-      kernel_.RetryAfterSnapshot(std::move(answer));
+      kernel_.RetryAfterSnapshot(std::exchange(answer, Answer()));
     }
     at = answer ? std::next(at) : held_.erase(at);
   }

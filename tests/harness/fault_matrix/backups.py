@@ -207,7 +207,9 @@ def first_backup_unfinished(scene: Scene) -> Steps:
     ).one
     is_repaired = threading.Event()
     scene.callback(is_repaired.set)
-    store.respond = lambda request: store.serve(request) if request.method == "GET" or is_repaired.wait() else None
+    store.respond = lambda request: (
+        store.serve(request) if request.method == "GET" or is_repaired.wait() else None
+    )
     node.launch()
     finding = yield Expected("cluster", "has not finished or found a backup yet")
     scene.wait_for_diagnosis("a check could not run", lambda found: found.checks["backup"] == "could_not_run")

@@ -5,7 +5,6 @@ from typing import Any
 
 from harness.cluster import outrun, wait_until
 from harness.console_api import send
-from harness.online_restore import start_empty
 from harness.fault_matrix.row import Expected, Steps, row
 from harness.fault_matrix.scene import (
     SHORT_LOG,
@@ -16,6 +15,7 @@ from harness.fault_matrix.scene import (
     restart,
     write_backlog,
 )
+from harness.online_restore import start_empty
 
 
 def start_sites(scene: Scene, has_link: bool = False, **options: Any) -> tuple[Any, Any]:
