@@ -42,7 +42,7 @@ Peers::Versions ClusterUpgrade::VersionsOf(uint64_t member) const {
   return {.report = parts_.peers->OwnReport(), .is_current = true};
 }
 
-// A cluster that waits for its restore needs the newest version, also if a machine is lost for good.
+// A cluster that waits for its restore needs the newest version, even if a machine is permanently lost.
 bool ClusterUpgrade::IsLeftOut(const Member& member) const {
   return parts_.state->closure.is_waiting() && member.incarnation == 0 &&
          VersionsOf(member.id).report.supported == 0;

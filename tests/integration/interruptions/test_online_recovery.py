@@ -241,7 +241,7 @@ class Recover(Scene):
         self.settle(b"app/kept", b"app/lost")
 
     def later_outage(self) -> None:
-        """Nobody has confirmed a recovery for the second loss of the majority."""
+        """No operator has confirmed a recovery for the second loss of the majority."""
         self.same()
         for node in self.lost:
             lose_disk(node)

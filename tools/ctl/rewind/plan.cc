@@ -59,8 +59,8 @@ class RewindPlanner {
     return maybe_current != nullptr && maybe_current->lease() != 0;
   }
 
-  // All leases end with a restore, so a key that has one goes by itself, unless the earlier state has it for good
-  // or under the same lease.
+  // A restore ends all leases, so a leased key is left to expire. It is replaced only if the earlier state has it
+  // without a lease, or with the same one.
   Fault PlanReplacement(const mvccpb::KeyValue* maybe_earlier, const mvccpb::KeyValue* maybe_current,
                         KeyChange change) {
     KeyChange::Head& head = change.head;
