@@ -20,6 +20,9 @@ constexpr kw_config_field kNodeFields[] = {
      "Log requests that take longer than this. 0s disables the log entry."},
     {"log_level", "enum(debug|info|warn|error)", "info",
      "Lowest level to log. The flag --log-level overrides it, and a cluster setting overrides both."},
+    {"follow_progress", "bool", "true",
+     "For 120 ms after a client has requested progress, notify its watches with progress_notify of each new revision. "
+     "This shortens Kubernetes' consistent reads. false sends only the notifications that etcd sends."},
 };
 constexpr kw_config_field kClusterFields[] = {
     {"token", "secret", "keyway-cluster",
@@ -72,8 +75,8 @@ constexpr kw_config_field kRaftFields[] = {
     {"log_entries_kept", "int(0..100000000)", "5000",
      "Raft log entries that are always kept for lagging followers."},
     {"log_retention_bytes", "bytes(0..1024TiB)", "4GiB",
-     "Disk space that the Raft log may take while a member is unreachable or lags. A member that has missed "
-     "more receives a snapshot. 0 disables this retention, and is the default if log_entries_kept is below "
+     "Most disk space that the Raft log may take while a member is unreachable or lags. The member receives a "
+     "snapshot if it has missed more, or if a snapshot is cheaper. 0 disables this retention, and is the default if log_entries_kept is below "
      "5000."},
 };
 constexpr kw_config_field kLimitsFields[] = {
@@ -101,7 +104,7 @@ constexpr kw_config_field kAutopilotFields[] = {
 };
 constexpr kw_config_field kCacheFields[] = {
     {"bytes", "bytes(1MiB..1TiB)", "64MiB",
-     "Size of the record cache, which holds the newest values that were written or read. "
+     "Size of the record cache, which holds the values of keys in frequent use. Lists and bulk writes do not fill it. "
      "The node derives the default from its memory limit."},
 };
 constexpr kw_config_field kIndexFields[] = {
@@ -348,6 +351,7 @@ class Checker {
     config_.data_dir = options("node").Text("data_dir");
     config_.advertise_client_urls = options("node").Strings("advertise_client_urls");
     config_.slow_request_ms = number("node", "slow_request");
+    config_.policy.follows_progress = options("node").Text("follow_progress") == "true";
     config_.cluster_token = options("cluster").Text("token");
     config_.join_existing = options("cluster").Text("state") == "existing";
     TakeStartValues(options("cluster"));

@@ -3,7 +3,7 @@
 // Config: keyway.toml as the kernel uses it. The kernel's own sections are checked here; a plugin's
 // options are checked by CheckPluginOptions() once its library, and with it its schema, is known.
 //
-//   [node]             name, data_dir, advertise_client_urls, slow_request, log_level
+//   [node]             name, data_dir, advertise_client_urls, slow_request, log_level, follow_progress
 //   [cluster]          token, state, strict_reconfig_check, learners_max, read_replica, finalize_after,
 //                      initial_auth, initial_root_password_file, restore_from, restore_flags, safe_stop_timeout
 //   [cluster.members]  NAME = "URL" or ["URL", ...]
@@ -116,6 +116,7 @@ struct Config {
     StartConfig start;
     bool strict_reconfig_check = true;
     uint64_t log_retention_bytes = 0;
+    bool follows_progress = true;
     uint64_t learners_max = 1;
     bool is_read_replica = false;
     std::string site;
@@ -144,7 +145,7 @@ struct Config {
 inline constexpr std::string_view kLiveOptions[] = {
     "node.slow_request",  "node.log_level",          "limits.request_bytes_max", "limits.txn_ops_max",
     "limits.quota_bytes", "compaction.history_kept", "compaction.revisions_kept",
-    "limits.auto_disarm"};
+    "limits.auto_disarm", "node.follow_progress"};
 
 // Returns the schema of one of the kernel's sections, such as "limits".
 std::span<const kw_config_field> KernelFields(std::string_view section);

@@ -262,7 +262,8 @@ core::LiveOptions KernelOptionsOf(const OptionTable& table) {
           .history_kept_ms = NumberOf(table, kHistoryKept),
           .revisions_kept = NumberOf(table, kRevisionsKept),
           .slow_request_ms = NumberOf(table, "node.slow_request"),
-          .disarms_space_alarm = FindOption(table, "limits.auto_disarm")->option.values.front() == "true"};
+          .disarms_space_alarm = FindOption(table, "limits.auto_disarm")->option.values.front() == "true",
+          .follows_progress = FindOption(table, "node.follow_progress")->option.values.front() == "true"};
 }
 
 uint32_t LogLevelOf(const OptionTable& table) {

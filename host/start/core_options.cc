@@ -55,6 +55,7 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.index_checkpoint_after = config.index_checkpoint_after;
   core.quota_bytes = config.quota_bytes;
   core.disarms_space_alarm = config.compaction.disarms_space_alarm;
+  core.follows_progress = config.policy.follows_progress;
   core.history_kept_ms = config.compaction.history_kept_ms;
   core.revisions_kept = config.compaction.revisions_kept;
   core.policy.promote_after_ms = config.policy.promote_after_ms;

@@ -118,6 +118,7 @@ struct LiveOptions {
   uint64_t revisions_kept = 0;
   uint64_t slow_request_ms = 0;  // Slower requests are logged. 0 logs none.
   bool disarms_space_alarm = false;  // A NOSPACE alarm that a member raised by itself ends when the store has space.
+  bool follows_progress = true;      // See kernel/watch/progress_followers.h.
 };
 
 // Bounds on the kernel's queues. The host lowers them to fit the memory limit. They change how fast a command is applied,

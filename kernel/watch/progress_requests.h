@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "kernel/watch/event_store.h"
+#include "kernel/watch/progress_followers.h"
 #include "kernel/watch/watch_registry.h"
 
 namespace keyway::watch {
@@ -30,6 +31,8 @@ class ProgressRequests {
   void OnEnd(const Watch& watch) {
     if (watch.progress == serial_) --found_;
   }
+  ProgressFollowers& followers() { return followers_; }
+  const ProgressFollowers& followers() const { return followers_; }
 
  private:
   static constexpr size_t kIdsMax = 1u << 20;
@@ -47,6 +50,7 @@ class ProgressRequests {
   const ChangeSource* const source_;
   const WatchRegistry* const registry_;
   Outbox* const outbox_;
+  ProgressFollowers followers_{source_, registry_, outbox_};
   std::deque<Request> requests_;
   size_t id_count_ = 0;  // Of all requests.
   // Of the first request:

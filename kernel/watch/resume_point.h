@@ -24,6 +24,7 @@ class ResumePoint {
   }
   // The client was told that `watch` is at `revision`, and wants only later events.
   void MoveInto(int64_t revision, const Watch& watch, const ChangeSource& source);
+  [[nodiscard]] bool IsAfter(int64_t revision) const { return revision_ > revision; }
   // Returns whether resuming would neither fail nor deliver an unwanted event.
   [[nodiscard]] bool IsExact(int64_t compact_revision) const {
     return revision_ >= compact_revision && !may_repeat_;

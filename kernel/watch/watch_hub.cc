@@ -79,6 +79,7 @@ void WatchHub::Open(uint64_t id, const kw_watch& watch, Outcome permission, int6
   added->sink = sink;
   added->is_redirectable = (watch.flags & KW_WATCH_REDIRECTABLE) != 0;
   added->accepts_closed = (watch.flags & KW_WATCH_ACCEPTS_CLOSED) != 0;
+  added->may_follow = (watch.flags & KW_WATCH_FOLLOWS_PROGRESS) != 0;
   ++sink->watches;
   added->credit = AddCredit(0, watch.credit_bytes) - withheld_credit;
   added->next_revision = watch.start_revision == 0 ? revision_ + 1 : watch.start_revision;

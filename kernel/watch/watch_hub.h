@@ -30,6 +30,7 @@
 #include <memory>
 #include <optional>
 #include <set>
+#include <span>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -95,6 +96,15 @@ class WatchHub {
   bool IsRedirectable(const kw_watch& watch) const;
   // As kw_kernel.watch_progress; unknown ids are skipped. Copies what it keeps.
   void Progress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx);
+  // A client has requested progress for these watches. See progress_followers.h.
+  void Follow(std::span<const uint64_t> ids, uint64_t now_ns) { progress_.followers().Add(ids, given_, now_ns); }
+  // Call this before Flush(), and have a turn at followers_due_ns() unless that is 0.
+  void NotifyFollowers(uint64_t now_ns) {
+    if (followers_due_ns() != 0) progress_.followers().Notify(revision_, now_ns);
+  }
+  uint64_t followers_due_ns() const {
+    return is_behind() || unasked_ != 0 ? 0 : progress_.followers().due_ns(revision_);
+  }
 
   // Told of each watch that is asked for, with why it is refused, and of each that was created and ends now. May be
   // empty.

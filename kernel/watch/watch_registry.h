@@ -64,6 +64,7 @@ struct Watch {
   bool waits_for_room = false;   // In its sink.
   bool is_redirectable = false;  // KW_WATCH_REDIRECTABLE
   bool accepts_closed = false;   // KW_WATCH_ACCEPTS_CLOSED
+  bool may_follow = false;       // KW_WATCH_FOLLOWS_PROGRESS
   bool lagging = false;
   bool blocked = false;  // Lagging, and waits for a previous record that cannot be read yet.
   // The history is read for it 2^this revisions at a time: about twice what it took of the last read.

@@ -92,7 +92,10 @@ void Watches::Credit(uint64_t id, uint64_t bytes) {
 
 void Watches::Progress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx) {
   const auto is_held = [this](uint64_t id) { return held_.contains(id); };
-  if (held_.empty() || std::none_of(ids, ids + count, is_held)) hub_->Progress(sink, ids, count, ctx);
+  if (!held_.empty() && std::any_of(ids, ids + count, is_held)) return;
+  hub_->Progress(sink, ids, count, ctx);
+  // A request without a context is a periodic one of the plugin, and not one of a client.
+  if (ctx != nullptr && parts_.self->config.follows_progress) hub_->Follow({ids, count}, parts_.self->now_ns);
 }
 
 void Watches::Close(uint64_t id, Outcome outcome) {
@@ -316,6 +319,7 @@ void Watches::Flush() {
   for (const auto& [revision, watches_canceled] : hub_->TakeOversizedRevisions()) {
     LogOversizedRevision(revision, watches_canceled, GetPrevBytesMax());
   }
+  hub_->NotifyFollowers(parts_.self->now_ns);
   const Identity& identity = parts_.self->identity;
   hub_->Flush(identity.cluster_id, identity.member_id, parts_.raft == nullptr ? 0 : parts_.raft->term());
 }

@@ -186,6 +186,7 @@ void WatchStream::Ask(Watch* watch, int64_t start_revision) {
   watch->is_redirectable = is_redirectable_ && stream_->is_redirectable();
   if (watch->is_redirectable) open.flags |= KW_WATCH_REDIRECTABLE;
   if (stream_->accepts_closed()) open.flags |= KW_WATCH_ACCEPTS_CLOSED;
+  if (watch->wants_progress) open.flags |= KW_WATCH_FOLLOWS_PROGRESS;
   open.caller = stream_->caller();
   stream_->session()->account().NoteCaller(open.caller);
   open.key = Slice(watch->key);

@@ -759,6 +759,8 @@ enum { KW_WATCH_PREV_KV = 1, KW_WATCH_NO_PUT = 2, KW_WATCH_NO_DELETE = 4 };
 /* Since 1.5. The client resumes the watch on another member after KW_DETAIL_STOPPED. See KW_IMPAIRED_. */
 enum { KW_WATCH_REDIRECTABLE = 8 };
 enum { KW_WATCH_ACCEPTS_CLOSED = 16 }; /* since 1.8: like KW_REQ_ACCEPTS_CLOSED */
+/* Since 1.8. For a moment after a watch_progress with a `ctx`, the watch may get PROGRESS batches for later revisions. */
+enum { KW_WATCH_FOLLOWS_PROGRESS = 32 };
 typedef struct kw_watch {
   uint32_t size, flags;   /* KW_WATCH_PREV_KV ... */
   kw_caller caller;       /* [call] */

@@ -114,7 +114,7 @@ void Watchers::Open(size_t slot, Watch watch, size_t node) {
 
   kw_watch request{};
   request.size = sizeof request;
-  request.flags = watch.flags;
+  request.flags = watch.flags | KW_WATCH_FOLLOWS_PROGRESS;
   request.caller = {KW_CALLER_USER, 0, ToSlice("watcher")};
   request.key = ToSlice(watch.key);
   request.end = ToSlice(watch.end);

@@ -230,7 +230,8 @@ void AddSettingsCommands(Command* root, const Context* context) {
   // Completion must not wait for a server or ask for a password, so it offers only the options that every node has.
   const std::vector<std::string> names = {
       "compaction.history_kept",  "compaction.revisions_kept", "limits.auto_disarm", "limits.quota_bytes",
-      "limits.request_bytes_max", "limits.txn_ops_max",        "node.log_level",     "node.slow_request"};
+      "limits.request_bytes_max", "limits.txn_ops_max",        "node.follow_progress", "node.log_level",
+      "node.slow_request"};
   const auto is_confirmed = std::make_shared<bool>(false);
   Command* const settings = root->Add("settings", "Change options on all members without a restart");
   settings

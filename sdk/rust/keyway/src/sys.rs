@@ -1570,6 +1570,8 @@ pub const KW_WATCH_REDIRECTABLE: u32 = 8;
 
 pub const KW_WATCH_ACCEPTS_CLOSED: u32 = 16;
 
+pub const KW_WATCH_FOLLOWS_PROGRESS: u32 = 32;
+
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct kw_watch {
