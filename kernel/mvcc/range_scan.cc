@@ -23,11 +23,13 @@ bool IsDefaultOrder(const kw_range& range) {
          (range.sort_target == KW_SORT_KEY && range.sort_order == KW_ORDER_ASCEND);
 }
 
-// Returns whether a range that has come to `keys` records is a list, or a later page of one. A list must not push the
-// records that writes and watches need out of the cache.
-bool IsList(const kw_range& range, uint64_t keys) {
+// Returns whether a range is a list, or a page of one. A list must not change the cache.
+bool IsList(const KeyIndex& index, const kw_range& range) {
   constexpr int64_t kShortKeysMax = 256;
-  return keys > kShortKeysMax || (range.end.len != 0 && range.revision > 0);
+  if (range.end.len == 0) return false;
+  if (range.revision > 0) return true;
+  if (range.limit > 0 && range.limit <= kShortKeysMax) return false;
+  return index.SumLive(index.SpanOf(ToView(range.key), ToView(range.end))).keys > kShortKeysMax;
 }
 
 bool IsSorted(const kw_range& range) {
@@ -72,7 +74,7 @@ RangeScan::RangeScan(Mvcc* mvcc, const kw_range& range, Revision end, Reply* rep
       keys_only_(range.flags & KW_RANGE_KEYS_ONLY),
       index_only_(!NeedsRecords(range)),
       sorted_(IsSorted(range)),
-      by_value_(range.sort_target == KW_SORT_VALUE),
+      is_list_(!count_only_ && !index_only_ && IsList(mvcc->index_, range)),
       bytes_(range.key.len + range.end.len),
       cursor_(ToView(range.key)) {
   if (range.limit <= 0) return;
@@ -204,7 +206,7 @@ void RangeScan::AddPlain(const Item& item, const VersionInfo& info) {
   if (index_only_) return Put(EncodeKeyOnly(FieldsWithoutValue(item, info, &cursor_)));
   SharedBytes record = FindRecord(item, info.revision);
   if (record.has_value()) {
-    mvcc_->cache_.MarkUsed(item, IsList(range_, matched_));
+    if (!is_list_) mvcc_->cache_.MarkUsed(item);
     EmitRecord(std::move(record));
     return;
   }
@@ -231,17 +233,17 @@ void RangeScan::AddEntry(const Item& item, const VersionInfo& info) {
       entry.number = entry.order;  // The key; or the value, which is compared itself.
   }
   // What the limit leaves out is not kept.
-  if (sorted_count_ == limit_ && !by_value_ && !Before(entry, runs_.back()[limit_ - 1])) return;
-  if (is_cut_ && !by_value_) {
+  if (sorted_count_ == limit_ && !is_by_value() && !Before(entry, runs_.back()[limit_ - 1])) return;
+  if (is_cut_ && !is_by_value()) {
     entry.pending = item.position();
   } else {
     TakeRecord(item, info, &entry);
   }
-  if (by_value_ && !entry.record.has_value()) {
+  if (is_by_value() && !entry.record.has_value()) {
     missing_.push_back(info.revision);
     missing_at_.push_back(runs_.back().size());
   }
-  if (by_value_) bytes_ += entry.record.has_value() ? entry.record.size() : kUnknownValueBytes;
+  if (is_by_value()) bytes_ += entry.record.has_value() ? entry.record.size() : kUnknownValueBytes;
   if (index_only_) bytes_ += mvcc_->index_.KeySize(item.position());
   reply_->record_bytes += sizeof(Entry);
   runs_.back().push_back(std::move(entry));
@@ -257,7 +259,7 @@ void RangeScan::TakeRecord(const Item& item, const VersionInfo& info, Entry* ent
 }
 
 void RangeScan::SetEntryRecord(Entry* entry, SharedBytes record) {
-  if (by_value_) {
+  if (is_by_value()) {
     RecordFields fields;
     KW_CHECK(DecodeRecord(record.view(), &fields));
     entry->value = ToSlice(fields.value);
@@ -268,7 +270,7 @@ void RangeScan::SetEntryRecord(Entry* entry, SharedBytes record) {
 
 bool RangeScan::Before(const Entry& a, const Entry& b) const {
   const bool descends = range_.sort_order == KW_ORDER_DESCEND;
-  if (by_value_) {
+  if (is_by_value()) {
     bytes_ += std::min(a.value.len, b.value.len) / 2;  // Faster than a copy.
     int order = ToView(a.value).compare(ToView(b.value));
     if (order != 0) return descends ? order > 0 : order < 0;
@@ -310,7 +312,7 @@ bool RangeScan::InsertLarge() {
 // many reads may be under way. False: it goes on in the next step.
 bool RangeScan::SortRun() {
   if (runs_.empty()) return true;
-  if (by_value_ && !InsertLarge()) return false;
+  if (is_by_value() && !InsertLarge()) return false;
   std::vector<Entry>& run = runs_.back();
   const auto before = [this](const Entry& a, const Entry& b) { return Before(a, b); };
   const auto fresh = run.begin() + static_cast<ptrdiff_t>(sorted_count_);
@@ -340,7 +342,7 @@ void RangeScan::Merge() {
     return Before(runs_[b.first][b.second], runs_[a.first][a.second]);
   };
   if (heaped_count_ == 0 && !SortRun()) return;
-  const size_t keys_of_one = by_value_ ? kKeysOfMergedValue : 1;
+  const size_t keys_of_one = is_by_value() ? kKeysOfMergedValue : 1;
   // Of values that are not in memory a run has some dozens: there may be 30,000 runs.
   for (; heaped_count_ < runs_.size(); ChargeBytes()) {
     if (keys_left_ == 0) return;
@@ -367,7 +369,7 @@ void RangeScan::Emit(Entry* entry) {
     missing_.push_back(entry->revision);
     missing_at_.push_back(out_.size());
     Put({});
-  } else if (keys_only_ && by_value_) {
+  } else if (keys_only_ && is_by_value()) {
     RecordFields fields;
     KW_CHECK(DecodeRecord(entry->record.view(), &fields));
     fields.value = {};
@@ -424,11 +426,10 @@ kw_slice RangeScan::EncodeKeyOnly(const RecordFields& fields) {
 
 bool RangeScan::Resume(std::vector<SharedBytes> records) {
   KW_CHECK(!records.empty() && records.size() <= missing_.size());
-  const bool may_evict = !IsList(range_, std::min(matched_, limit_));
   for (size_t i = 0; i < records.size(); ++i) {
-    if (!(may_evict ? mvcc_->TakeRead(missing_[i], records[i]) : mvcc_->TakeScanned(missing_[i], records[i])))
+    if (!(is_list_ ? Mvcc::IsRecordOf(missing_[i], records[i]) : mvcc_->TakeRead(missing_[i], records[i])))
       return false;
-    if (by_value_) {  // All are read before they are sorted.
+    if (is_by_value()) {  // All are read before they are sorted.
       SetEntryRecord(&runs_.back()[missing_at_[i]], std::move(records[i]));
     } else {
       out_[missing_at_[i]] = records[i].slice();

@@ -73,6 +73,7 @@ class RangeScan {
   enum class Phase { kCollect, kMerge, kCopy, kFree, kDone };
   static constexpr size_t kBatch = 32;
 
+  bool is_by_value() const { return range_.sort_target == KW_SORT_VALUE; }
   size_t Collect(size_t budget);
   size_t CollectBatch(KeyIndex::Span* span, size_t count_max);
   void ChargeBytes();
@@ -101,7 +102,7 @@ class RangeScan {
   const Revision end_;
   Reply* const reply_;
   const RunRecords* const maybe_records_;
-  const bool count_only_, keys_only_, index_only_, sorted_, by_value_;
+  const bool count_only_, keys_only_, index_only_, sorted_, is_list_;
   bool is_cut_ = false;                 // After each slice, to a small limit.
   uint64_t window_max_ = ~uint64_t{0};  // Matching keys to collect.
   uint64_t limit_ = ~uint64_t{0};       // Of them, to return.

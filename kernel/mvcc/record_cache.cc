@@ -22,11 +22,16 @@ constexpr size_t kEvictionsMax = 8192;  // In one periodic call.
 uint32_t RecordCache::InsertWritten(const Item& item, Revision revision, SharedBytes record,
                                     bool needs_previous) {
   const bool was_cached = Holds(item);
+  const bool was_awaited = was_cached && IsAwaited(slots_[item.cache_slot()], revision.main);
   if (was_cached) FreeSlot(item.cache_slot());
   const size_t cost = CostOf(record);
   uint64_t period = needs_previous && item.is_live() ? revision.main - item.revision().main : 0;
   if (period > std::min<uint64_t>(bytes_max_ / cost * kFillsPerPeriodMax, kPeriodMax)) period = 0;
+  // Other writes leave an eighth of the budget to the keys that may be periodic.
+  const size_t budget = bytes_max_ / kWrittenShares;
+  if (!was_awaited && written_bytes_ >= (period != 0 ? budget : budget - (budget / 8))) return 0;
   if (!MakeRoom(cost, revision.main, /*is_read=*/false)) return 0;
+  if (!was_awaited) written_bytes_ += cost;
   const uint32_t index = FillSlot(revision, std::move(record));
   slots_[index].period = period & kPeriodMax;
   slots_[index].is_used = was_cached;
@@ -38,18 +43,6 @@ uint32_t RecordCache::InsertRead(const Item& item, SharedBytes record, int64_t n
   if (!MakeRoom(CostOf(record), now, /*is_read=*/true)) return 0;
   const uint32_t index = FillSlot(item.revision(), std::move(record));
   slots_[index].sweeps_left = kSweepsOfRead;
-  return index;
-}
-
-uint32_t RecordCache::InsertListed(const Item& item, SharedBytes record, int64_t now) {
-  KW_DCHECK(HasRoomForListed(record));
-  if (Holds(item)) return item.cache_slot();
-  const size_t cost = CostOf(record);
-  if (!MakeRoom(cost, now, /*is_read=*/false)) return 0;
-  const uint32_t index = FillSlot(item.revision(), std::move(record));
-  slots_[index].is_listed = slots_[index].is_on_trial = true;
-  listed_bytes_ += cost;
-  trial_bytes_ += cost;
   return index;
 }
 
@@ -95,6 +88,7 @@ bool RecordCache::IsAwaited(const Slot& slot, int64_t now) {
 }
 
 void RecordCache::Age(uint64_t elapsed_ms, int64_t now) {
+  written_bytes_ -= std::min<size_t>(written_bytes_, bytes_max_ / kWrittenShares * elapsed_ms / kSweepMs);
   if (count_ == 0) return;
   sweep_ms_ = std::min(sweep_ms_ + elapsed_ms, kSweepMs);
   const size_t end = slots_.size() * sweep_ms_ / kSweepMs;
@@ -112,10 +106,7 @@ void RecordCache::Age(uint64_t elapsed_ms, int64_t now) {
 }
 
 void RecordCache::FreeSlot(uint32_t index) {
-  const size_t cost = CostOf(slots_[index].record);
-  bytes_ -= cost;
-  if (slots_[index].is_listed) listed_bytes_ -= cost;
-  if (slots_[index].is_on_trial) trial_bytes_ -= cost;
+  bytes_ -= CostOf(slots_[index].record);
   --count_;
   slots_[index] = Slot();
   slots_[index].sub = std::exchange(first_free_, index);

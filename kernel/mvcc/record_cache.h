@@ -5,6 +5,8 @@
 //
 // An unread record is released after a short time, and any other some minutes after its last read. While watches
 // need previous records, a key that is rewritten periodically stays until its next write is overdue.
+//
+// Lists neither add records nor renew them. Writes have a budget, so that a bulk write fills only a small part.
 #pragma once
 
 #include <cstddef>
@@ -21,7 +23,7 @@ class RecordCache {
  public:
   explicit RecordCache(size_t bytes_max) : configured_bytes_max_(bytes_max), bytes_max_(bytes_max) {}
 
-  // These three cache `record` as the newest one of `item`, and return the slot for the index. The record may be
+  // These two cache `record` as the newest one of `item`, and return the slot for the index. The record may be
   // dropped at any later insertion, or not be taken at all.
   //
   // For a write at `revision`. `needs_previous`: a watch may ask for the record that a write replaces.
@@ -29,8 +31,6 @@ class RecordCache {
                                        bool needs_previous);
   // For a record that a request needed and did not find here. `now` is the store's revision.
   [[nodiscard]] uint32_t InsertRead(const Item& item, SharedBytes record, int64_t now);
-  // For a record of a list, if HasRoomForListed().
-  [[nodiscard]] uint32_t InsertListed(const Item& item, SharedBytes record, int64_t now);
   void Remove(const Item& item);
   // Lowers the limit toward an eighth of the configured one. Each call evicts a bounded number of records.
   void LowerLimit();
@@ -42,13 +42,11 @@ class RecordCache {
   const SharedBytes* Find(const Item& item) const {
     return Holds(item) ? &slots_[item.cache_slot()].record : nullptr;
   }
-  // Any read keeps the record from being released, but a list does not protect it from eviction.
-  void MarkUsed(const Item& item, bool is_list = false) {
+  // Renews the record, and protects it from the next eviction.
+  void MarkUsed(const Item& item) {
     if (!Holds(item)) return;
     Slot& slot = slots_[item.cache_slot()];
-    if (slot.is_on_trial) trial_bytes_ -= CostOf(slot.record);
-    slot.is_on_trial = false;
-    slot.is_used = slot.is_used || !is_list;
+    slot.is_used = true;
     slot.sweeps_left = kSweepsOfRead;
   }
   void PrefetchSlot(const Item& item) const {
@@ -59,11 +57,6 @@ class RecordCache {
     if (const SharedBytes* record = Find(item)) PrefetchLine(record->data() - 8);
   }
 
-  // A list brings in an eighth of the cache, and each repetition takes another eighth of the free room. Lists displace other
-  // records from one eighth at most, which is enough for small lists that are repeated often.
-  bool HasRoomForListed(const SharedBytes& record) const {
-    return (Fits(CostOf(record)) ? trial_bytes_ : listed_bytes_) + CostOf(record) <= bytes_max_ / 8;
-  }
   size_t bytes() const { return bytes_; }
   size_t count() const { return count_; }
 
@@ -72,6 +65,8 @@ class RecordCache {
   // Age() visits each slot once in a sweep. An unread record outlasts the renewal period of Kubernetes' leases.
   static constexpr uint64_t kSweepMs = 10'000;
   static constexpr uint32_t kSweepsOfUnread = 2, kSweepsOfRead = 15;
+  // In one sweep, writes may add one such part of the cache. The writes that it has waited for are free.
+  static constexpr size_t kWrittenShares = 16;
   struct Slot {
     SharedBytes record;
     int64_t main = -1;  // Negative in a free slot.
@@ -80,8 +75,6 @@ class RecordCache {
     uint32_t period : 25 = 0;
     uint32_t sweeps_left : 4 = kSweepsOfUnread;
     bool is_used : 1 = false;
-    bool is_listed : 1 = false;
-    bool is_on_trial : 1 = false;  // A list has brought it in, and nothing has read it since.
   };
   // What a cached record costs beyond its bytes: the block's header, malloc's, and the slot.
   static constexpr size_t kOverheadBytes = SharedBytes::kOverheadBytes + 8 + sizeof(Slot);
@@ -111,8 +104,7 @@ class RecordCache {
   uint32_t swept_slots_ = 0;
   uint64_t sweep_ms_ = 0;
   size_t bytes_ = 0, count_ = 0;
-  size_t listed_bytes_ = 0;  // The part of `bytes_` that lists have brought in.
-  size_t trial_bytes_ = 0;   // The part of `listed_bytes_` that is on trial.
+  size_t written_bytes_ = 0;  // Writes have used this much of their budget in the current sweep.
 };
 
 }  // namespace keyway::mvcc

@@ -29,6 +29,7 @@ class CachedStore {
 
   Mvcc& mvcc() { return mvcc_; }
   size_t bytes() const { return mvcc_.cache().bytes(); }
+  const auto& newest() const { return *engine_.records.rbegin(); }
 
   // Returns whether a watch gets the previous record from memory.
   bool Put(const std::string& key, size_t value_bytes = kValueBytes) {
@@ -67,6 +68,12 @@ class CachedStore {
   void Create(const std::string& prefix, int count) {
     for (int i = 0; i < count; ++i) Put(prefix + std::to_string(i));
   }
+  // Returns the number of records that were read from the engine.
+  size_t GetAll(const std::string& prefix, int count) {
+    size_t misses = 0;
+    for (int i = 0; i < count; ++i) misses += Get(prefix + std::to_string(i));
+    return misses;
+  }
 
   void Wait(int seconds) {
     for (int tick = 0; tick < 10 * seconds; ++tick) mvcc_.AgeCache(100);
@@ -76,10 +83,11 @@ class CachedStore {
     int leases = 0, pods = 0;
   };
   // Renews each lease once. For every fourth lease it also writes an event, creates a pod, and updates the pod that was
-  // created 100 pods earlier, which then rests.
+  // created 100 pods earlier, which then rests. A cycle takes 10 seconds.
   Hits RunCycle() {
     Hits hits;
     for (int i = 0; i < kLeases; ++i) {
+      mvcc_.AgeCache(10'000 / kLeases);
       hits.leases += Put("lease/" + std::to_string(i)) ? 1 : 0;
       if (i % 4 != 0) continue;
       Put("event/" + std::to_string(pods_));
@@ -97,20 +105,21 @@ class CachedStore {
   int pods_ = 0;
 };
 
-TEST(RecordCache, HoldsWrittenRecordsUpToItsLimit) {
-  CachedStore store(20 * kMiB);
-  store.mvcc().SetNeedsPrevious(false);
-  store.Create("old/", 4000);
-  EXPECT_EQ(store.List("old/"), 0u);
+TEST(RecordCache, ABulkWriteFillsOnlyASixteenthAndRenewsNothing) {
+  CachedStore store(64 * kMiB);
+  store.Create("key/", 8000);
+  EXPECT_LE(store.bytes(), 4 * kMiB);
+  EXPECT_EQ(store.Get("key/500"), 0u);
 
-  store.Create("new/", 4000);
-  EXPECT_LE(store.bytes(), 20 * kMiB);
-  EXPECT_EQ(store.List("new/"), 0u);
-  EXPECT_EQ(store.Get("old/999"), 1u);
+  store.GetAll("key/", 8000);
+  ASSERT_GT(store.bytes(), 30 * kMiB);
+  store.Wait(10);
+  store.Create("key/", 8000);
+  EXPECT_LE(store.bytes(), (4 * kMiB) + 8192);
 }
 
 TEST(RecordCache, ReleasesUnreadRecordsSoonAndReadOnesLater) {
-  CachedStore store(20 * kMiB);
+  CachedStore store(80 * kMiB);
   store.Create("key/", 1000);
   store.Wait(20);
   EXPECT_EQ(store.mvcc().cache().count(), 1000u);
@@ -135,71 +144,47 @@ TEST(RecordCache, ReleasesEventsAndRestingPodsButNotLeasesAlthoughAllFit) {
   }
 }
 
-TEST(RecordCache, TakesAWholeLargeListOnlyIfItIsRepeated) {
-  CachedStore store(16 * kMiB);
+TEST(RecordCache, AListNeitherAddsRecordsNorRenewsThem) {
+  CachedStore store(160 * kMiB);
   store.Create("pod/", 1500);
-  for (int rare = 0; rare < 2; ++rare) {
-    store.Wait(40);
+  for (int seconds = 0; seconds < 40; seconds += 5) {
     store.List("pod/");
-    EXPECT_LE(store.bytes(), 2 * kMiB + 257 * 4096);  // The first keys of a list count as single reads.
+    store.Wait(5);
   }
-  for (int repeated = 0; repeated < 2; ++repeated) store.List("pod/");
-  EXPECT_EQ(store.List("pod/"), 0u);
+  EXPECT_EQ(store.bytes(), 0u);
+  EXPECT_EQ(store.List("pod/"), 1500u);
+
+  // The first page of a list has a limit, and the later ones may be short.
+  const std::string first = "pod/20", last = "pod/21";
+  EXPECT_EQ(store.Read({.key = ToSlice("pod/"), .end = ToSlice("pod0"), .limit = 500}), 500u);
+  EXPECT_EQ(store.Read({.key = ToSlice(first), .end = ToSlice(last), .revision = store.mvcc().revision()}), 11u);
+  EXPECT_EQ(store.bytes(), 0u);
 }
 
-TEST(RecordCache, KeepsLeasesAndYoungPodsButNotEventsAndRestingPods) {
-  CachedStore store(16 * kMiB);  // All records take 55 MiB.
-  for (int cycle = 0; cycle < 4; ++cycle) store.RunCycle();
-  for (int cycle = 0; cycle < 8; ++cycle) {
-    const CachedStore::Hits hits = store.RunCycle();
-    EXPECT_EQ(hits.leases, kLeases);
-    EXPECT_GE(hits.pods, kLeases / 4 * 95 / 100);
-  }
+TEST(RecordCache, AShortRangeCountsAsSingleReads) {
+  CachedStore store(16 * kMiB);
+  store.Create("lock/", 200);
+  store.Wait(40);
+
+  EXPECT_EQ(store.List("lock/"), 200u);
+  EXPECT_EQ(store.List("lock/"), 0u);
+}
+
+TEST(RecordCache, LearnsACycleThatExceedsTheBudgetOfWrites) {
+  CachedStore store(16 * kMiB);  // Writes may add 1 MiB in each cycle.
+  for (int cycle = 0; cycle < 24; ++cycle) store.RunCycle();
+  for (int cycle = 0; cycle < 4; ++cycle) EXPECT_EQ(store.RunCycle().leases, kLeases);
+
   EXPECT_EQ(store.Get("event/0"), 1u);
   EXPECT_EQ(store.Get("pod/0"), 1u);
 }
 
 TEST(RecordCache, KeepsAPartOfACycleThatIsLargerThanItself) {
   CachedStore store(6 * kMiB);
-  for (int cycle = 0; cycle < 4; ++cycle) store.RunCycle();
+  for (int cycle = 0; cycle < 40; ++cycle) store.RunCycle();
 
   EXPECT_GE(store.RunCycle().leases, kLeases / 2);
   EXPECT_LE(store.bytes(), 6 * kMiB);
-}
-
-TEST(RecordCache, IsNotChangedByListsOnceItIsFull) {
-  CachedStore store(12 * kMiB);
-  for (int cycle = 0; cycle < 8; ++cycle) store.RunCycle();
-  store.List("event/");  // It takes the share of the lists.
-  const size_t misses = store.List("pod/");
-  ASSERT_GT(misses, 3000u);
-
-  // The later pages of a list may be short.
-  const std::string first = "event/20", last = "event/21";
-  const kw_range page = {.key = ToSlice(first), .end = ToSlice(last), .revision = store.mvcc().revision()};
-  const size_t page_misses = store.Read(page);
-  ASSERT_GT(page_misses, 0u);
-  EXPECT_EQ(store.Read(page), page_misses);
-  EXPECT_EQ(store.List("pod/"), misses);
-  EXPECT_EQ(store.RunCycle().leases, kLeases);
-}
-
-TEST(RecordCache, TakesASmallListButNotALargeOneWhenItIsFull) {
-  CachedStore store(16 * kMiB);
-  store.Create("small/", 300);
-  store.Create("large/", 4000);
-  store.Create("first/", 1000);
-  store.Create("last/", 3400);
-
-  EXPECT_EQ(store.List("small/"), 300u);
-  store.List("large/");
-  EXPECT_EQ(store.List("small/"), 0u);
-  EXPECT_LE(store.List("last/"), 10u);  // The hand's order only approximates the order of the writes.
-
-  // The share of the lists is free again once writes have displaced their records.
-  store.Create("later/", 9000);  // The hand passes twice.
-  EXPECT_EQ(store.List("small/"), 300u);
-  EXPECT_EQ(store.List("small/"), 0u);
 }
 
 TEST(RecordCache, KeepsWhatIsReadAndStaysInItsBound) {
@@ -209,6 +194,7 @@ TEST(RecordCache, KeepsWhatIsReadAndStaysInItsBound) {
   for (int i = 0; i < 50; ++i) {
     EXPECT_EQ(store.Get("hot"), 0u);
     store.Put(std::to_string(i));
+    store.mvcc().TakeRead(store.newest().first, SharedBytes::Copy(store.newest().second));
     EXPECT_LE(store.bytes(), kBytes);
   }
 
@@ -220,7 +206,11 @@ TEST(RecordCache, KeepsWhatIsReadAndStaysInItsBound) {
 TEST(RecordCache, TakesAReadRecordInPlaceOfACycleThatHasStopped) {
   CachedStore store(kMiB);
   store.Put("cold");
-  for (int cycle = 0; cycle < 3; ++cycle) store.Create("lease/", 300);
+  for (int cycle = 0; cycle < 30; ++cycle) {
+    store.Create("lease/", 300);
+    store.Wait(10);
+  }
+  ASSERT_GT(store.bytes(), kMiB - 8192);
 
   EXPECT_EQ(store.Get("cold"), 1u);
   EXPECT_EQ(store.Get("cold"), 0u);
@@ -239,9 +229,11 @@ TEST(RecentChanges, HavePreviousRecordsOnlyForWatchesAndShrinkWhileMemoryIsShort
   CachedStore store(kMiB, /*recent_bytes=*/kMiB);
   store.Create("key/", 1000);
   EXPECT_GT(store.mvcc().recent().size(), 240u);
+  store.Get("key/999");
   EXPECT_TRUE(store.Put("key/999"));
 
   store.mvcc().SetNeedsPrevious(false);
+  store.Get("key/999");
   EXPECT_FALSE(store.Put("key/999"));
   EXPECT_GT(store.mvcc().recent().size(), 240u);
 
@@ -253,15 +245,15 @@ TEST(RecentChanges, HavePreviousRecordsOnlyForWatchesAndShrinkWhileMemoryIsShort
 TEST(RecordCacheMemoryTest, TheCacheShrinksWhileMemoryIsShort) {
   CachedStore store(16 * kMiB);
   store.Create("key", kLeases);
-  store.List("key");
+  store.GetAll("key", kLeases);
   ASSERT_GT(store.bytes(), 7 * kMiB);
 
   store.mvcc().SetMemoryShort(true);
-  store.List("key");
+  store.GetAll("key", kLeases);
   EXPECT_LE(store.bytes(), 2 * kMiB);
 
   store.mvcc().SetMemoryShort(false);
-  for (int eighths = 0; eighths < 3; ++eighths) store.List("key");
+  store.GetAll("key", kLeases);
   EXPECT_GT(store.bytes(), 7 * kMiB);
 }
 
