@@ -99,14 +99,19 @@ bool Core::Turn(uint64_t now_ns) {
 
 uint64_t Core::due_ns() const {
   if (failed() || raft_ == nullptr) return 0;
-  const uint64_t append_ns = raft_->HasOutput() ? next_turn_.pacer.due_ns() : 0, read_ns = service_.reads.due_ns();
-  return append_ns == 0 || read_ns == 0 ? append_ns + read_ns : std::min(append_ns, read_ns);
+  uint64_t earliest_ns = 0;
+  for (const uint64_t ns : {raft_->HasOutput() ? next_turn_.pacer.due_ns() : 0, service_.reads.due_ns(),
+                            service_.watches.hub().followers_due_ns()}) {
+    if (earliest_ns == 0 || (ns != 0 && ns < earliest_ns)) earliest_ns = ns;
+  }
+  return earliest_ns;
 }
 
 // A slice of all that takes several turns.
 bool Core::StepAll() {
   service_.changes.Step();
   bool has_more = snapshot_installer_.Step();
+  has_more |= snapshot_sender_.Step(checkpointer_.IsCompactionStored());
   has_more |= service_.Step();
   has_more |= StepStore();
   has_more |= state_.mvcc->DropStored(self_.config.steps.apply_keys_per_turn);
@@ -127,10 +132,10 @@ bool Core::StepStore() {
   CompactedSweep& sweep = checkpointer_.sweep();
   if (!is_damaged)
     sweep.Step([this](int32_t code, const std::string& error) { damage_.OnReadError(code, error); });
-  const bool is_held = checkpointer_.index().is_within_key();
+  const bool is_held = checkpointer_.index().is_within_key() || snapshot_sender_.needs_versions();
   const bool may_compact = !service_.reads.KeepsHistory() && !sweep.is_active() && !is_held;
   // A physical compaction and a hash are requests that wait for the compaction, so it does not yield to others.
-  const bool is_overdue = checkpointer_.IsCompactionOverdue() || service_.wants_store();
+  const bool is_overdue = checkpointer_.IsCompactionOverdue() || IsStoreAwaited();
   const bool has_more = may_compact && checkpointer_.StepCompaction(is_overdue);
   return (!is_damaged && checkpointer_.index().Step(is_overdue)) || has_more;
 }
@@ -157,7 +162,9 @@ void Core::DrainRaft() {
     for (raft::NodeId peer : output.snapshots) {
       // From a damaged state it would be refused, after the peer has given up its own for it.
       const bool may = damage_.what().empty() && peers_.MayTakeSnapshot(peer);
-      may ? snapshot_sender_.Start(peer) : raft_->OnSnapshotSent(peer, 0);
+      const bool has_increments = peers_.VersionsOf(peer).report.supported >= kIncrementalSnapshotsSince;
+      const auto kind = has_increments ? SnapshotSender::Kind::kIncremental : SnapshotSender::Kind::kWhole;
+      may ? snapshot_sender_.Start(peer, kind) : raft_->OnSnapshotSent(peer, 0);
     }
   }
   OnRoleMayHaveChanged();
@@ -230,10 +237,14 @@ void Core::SetMetrics() {
 
 // ---- engine and snapshots --------------------------------------------------------------------------------
 
+bool Core::IsStoreAwaited() const {
+  return service_.wants_store() || snapshot_sender_.awaits_compaction() || snapshot_installer_.wants_store();
+}
+
 void Core::MaybeWriteStore(bool is_wanted) {
-  if (state_.is_partial) return;
+  if (state_.is_partial || snapshot_installer_.holds_store()) return;
   if (service_.applier.is_within_entry()) return checkpointer_.MaybeWriteAhead();
-  checkpointer_.MaybeWrite(is_wanted || service_.wants_store() || checkpointer_.index().wants_store());
+  checkpointer_.MaybeWrite(is_wanted || IsStoreAwaited() || checkpointer_.index().wants_store());
 }
 
 void Core::TruncateLog() {

@@ -142,6 +142,7 @@ class Core {
   bool StepStore();
   void DrainRaft();
   void OnApplied(const raft::Entry& entry);
+  bool IsStoreAwaited() const;
   void MaybeWriteStore(bool is_wanted);
   void TruncateLog();
   void OnStoreWritten();

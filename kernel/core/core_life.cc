@@ -41,9 +41,10 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       log_(&self_, raft_, {deps.log_plugin, deps.log}, deps.executor),
       compaction_(self_.config, &state_, &engine_, deps.executor),
       checkpointer_({&self_, raft_, &state_, &engine_, &compaction_, &log_}, [this] { OnStoreWritten(); }),
-      snapshot_sender_(&self_, raft_, &engine_, &port_, &state_.members),
+      snapshot_sender_(&self_, raft_, &engine_, &port_, &state_),
       snapshot_installer_(
-          {&self_, raft_, &state_, &engine_, &log_, &port_, deps.executor, deps.measure_store_space},
+          {&self_, raft_, &state_, &engine_, &log_, &port_, deps.executor, deps.measure_store_space,
+           [this] { return checkpointer_.IsAllStored(); }},
           {[this] { GiveUpState(); }, [this](const Applied& applied) { TakeUpState(applied); }}),
       roster_(&self_, raft_, &state_.members),
       farewells_(&self_, raft_, &state_),

@@ -115,6 +115,10 @@ void Core::DispatchFrame(const FrameHeader& header, Reader reader) {
       return snapshot_installer_.OnChunk(header, &reader);
     case FrameKind::kSnapshotSize:
       return snapshot_installer_.OnSize(header, &reader);
+    case FrameKind::kSnapshotBaseQuery:
+      return snapshot_installer_.OnBaseQuery(header, &reader, !damage_.what().empty());
+    case FrameKind::kSnapshotBase:
+      return snapshot_sender_.OnBase(header, &reader);
     case FrameKind::kSnapshotAck:
       // A mark would not find it out: it may need the very member that waits for a snapshot.
       if (snapshot_sender_.OnAck(header, &reader)) damage_.StartScrub();

@@ -288,17 +288,20 @@ KeyIndex::Compacted KeyIndex::Compact(Item* item, int64_t main, size_t max, std:
   if (gone) drop = history.size();
   bool more = drop > max;
   if (more) drop = max;
-  if (drop != 0) {
-    for (size_t i = 0; i < drop; ++i) deleted->push_back(history.at(i).revision());
-    history.DropFirst(drop);
-    const Position at = item->position_;
-    SetLeaf(at.leaf, leaves_[at.leaf].leaf->Update(at.slot, *item));
-    MarkChanged(at.leaf);
-  }
+  for (size_t i = 0; i < drop; ++i) deleted->push_back(history.at(i).revision());
+  DropOldest(item, drop);
   if (more) return Compacted::kMore;
   if (!gone) return Compacted::kDone;
   deleted->push_back(item->revision());
   return Compacted::kGone;
+}
+
+void KeyIndex::DropOldest(Item* item, size_t count) {
+  if (count == 0) return;
+  item->history_.DropFirst(count);
+  const Position at = item->position_;
+  SetLeaf(at.leaf, leaves_[at.leaf].leaf->Update(at.slot, *item));
+  MarkChanged(at.leaf);
 }
 
 void KeyIndex::Erase(std::string_view key) {

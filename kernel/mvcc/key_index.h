@@ -115,6 +115,8 @@ class KeyIndex final : public AttachedKeys {
   enum class Compacted { kDone, kMore, kGone /* nothing is left: Erase() it */ };
   Compacted Compact(Item* item, int64_t main, size_t max, std::vector<Revision>* deleted);
   void Erase(std::string_view key);
+  // Forgets so many of the versions before the newest one, oldest first.
+  void DropOldest(Item* item, size_t count);
 
   // ---- checkpoints ----
   uint64_t change_count() const { return change_count_; }

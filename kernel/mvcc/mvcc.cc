@@ -77,6 +77,32 @@ void Mvcc::FinishRestore(int64_t revision, int64_t compact_revision, bool compac
   if (!compacting_) obsolete_.Postpone(compact_revision + 1);
 }
 
+void Mvcc::BeginPatch(LeaseKeys* leases) {
+  KW_CHECK(!writing_ && !compacting_);
+  leases_ = leases;
+  leases->Bind(&index_);
+  recent_.Reset(revision_);
+  // The index needs a new checkpoint, which is due by this weight.
+  written_.weight += index_.item_count();
+}
+
+bool Mvcc::DropOldest(std::string_view key, size_t count) {
+  Item item = index_.FindOrNew(key);
+  KW_CHECK(item.revision().main != 0 && count <= item.history().size() + 1);
+  if (count <= item.history().size()) {
+    index_.DropOldest(&item, count);
+    return false;
+  }
+  if (item.is_live()) {
+    // The revision that replaced it is unknown. It is compacted, so no read can tell the difference.
+    cache_.Remove(item);
+    index_.Delete(&item, {revision_ + 1});
+  }
+  index_.DropOldest(&item, item.history().size());
+  index_.Erase(key);
+  return true;
+}
+
 std::optional<RecordTotals> Mvcc::BoundRecords() const {
   std::optional<RecordTotals> bound = obsolete_.Sum();
   if (!bound.has_value()) return std::nullopt;
@@ -109,15 +135,9 @@ bool Mvcc::TakeRead(Revision revision, const SharedBytes& record) {
   return true;
 }
 
-bool Mvcc::TakeScanned(Revision revision, const SharedBytes& record) {
+bool Mvcc::IsRecordOf(Revision revision, const SharedBytes& record) {
   RecordFields fields;
-  if (!DecodeRead(revision, record, &fields)) return false;
-  if (!cache_.HasRoomForListed(record)) return true;
-  std::optional<Item> item = index_.Find(fields.key);
-  if (item.has_value() && item->is_live() && item->revision() == revision) {
-    index_.SetCacheSlot(&*item, cache_.InsertListed(*item, record, revision_));
-  }
-  return true;
+  return DecodeRead(revision, record, &fields);
 }
 
 const SharedBytes* Mvcc::UseNewest(Item* item) {

@@ -95,6 +95,12 @@ class Mvcc {
   // Removes all versions that a compaction at `main` removes, and passes them to `take` in batches.
   void DropCompacted(int64_t main, const std::function<void(std::span<const Revision>)>& take);
 
+  // ---- restore from an incremental snapshot: these two, and then the first two above ----
+  // Keeps the index and the cache, and goes on with other leases. No write may be under way.
+  void BeginPatch(LeaseKeys* leases);
+  // Forgets the oldest `count` versions of the key, which a later compaction has removed. Returns whether those were all.
+  bool DropOldest(std::string_view key, size_t count);
+
   // ---- state ----
   int64_t revision() const { return revision_; }  // 1 for an empty store.
   // 0: never. The last one scheduled; its own revision is readable.
@@ -213,8 +219,8 @@ class Mvcc {
   // Returns the newest record of a live key for a request that reads only this key, or null. A record that is only
   // among the recent changes enters the cache. The pointer is valid until the cache changes.
   const SharedBytes* UseNewest(Item* item);
-  // As TakeRead(), for a record of a long range. See RecordCache::HasRoomForListed().
-  bool TakeScanned(Revision revision, const SharedBytes& record);
+  // Makes the check of TakeRead(), and leaves the cache as it is.
+  static bool IsRecordOf(Revision revision, const SharedBytes& record);
 
   // ---- changes: BeginWrite(), any number of them, Commit() ----
   // Until Commit() they are above revision(): what reads there sees none of them.
@@ -226,7 +232,7 @@ class Mvcc {
   Revision NextRevision() const { return {revision_ + 1, pending_count_}; }
   void FillPrev(const Item& item, Change* change) const;
 
-  LeaseKeys* const leases_;
+  LeaseKeys* leases_;
   const size_t txn_range_keys_;
   KeyIndex index_;
   RecordCache cache_;

@@ -5,7 +5,7 @@ add_library(keyway_replica STATIC
   store/checkpointer.cc store/compacted_sweep.cc store/compaction.cc store/index_checkpoint_format.cc
   store/index_checkpoint_reader.cc store/index_checkpoint_writer.cc store/meta_table.cc
   snapshot/restored_state.cc snapshot/snapshot.cc snapshot/snapshot_installer.cc snapshot/snapshot_sender.cc
-  snapshot/record_meter.cc snapshot/snapshot_progress.cc snapshot/staged_snapshot.cc
+  snapshot/record_meter.cc snapshot/snapshot_installer_base.cc snapshot/snapshot_progress.cc snapshot/staged_snapshot.cc
   peers/peer_port.cc peers/peer_wire.cc peers/peers.cc
   membership/cluster_probe.cc membership/discovery.cc membership/discovery_wire.cc membership/farewells.cc
   membership/fence.cc membership/incarnations.cc membership/joining.cc membership/judge.cc membership/roster.cc

@@ -17,13 +17,18 @@ void State::MakeKeys() {
   mvcc = std::make_unique<mvcc::Mvcc>(options_, leases.get());
 }
 
-std::shared_ptr<void> State::ClearKeys() {
+std::shared_ptr<void> State::ClearKeys(bool keeps_index) {
   struct Old {
     std::unique_ptr<LeaseTable> leases;
     std::unique_ptr<mvcc::Mvcc> mvcc;  // Goes first.
   };
-  auto old = std::make_shared<Old>(Old{std::move(leases), std::move(mvcc)});
-  MakeKeys();
+  auto old = std::make_shared<Old>(Old{std::move(leases), keeps_index ? nullptr : std::move(mvcc)});
+  if (keeps_index) {
+    leases = std::make_unique<LeaseTable>();
+    mvcc->BeginPatch(leases.get());
+  } else {
+    MakeKeys();
+  }
   for (Table table : kReplicatedTables) RowOf(table)->clear(this);
   keys_digest.Clear();
   changes = {};

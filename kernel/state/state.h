@@ -79,7 +79,8 @@ class State {
   // Replaces what the engine has of the table, which is not that of the keys, by what is in memory.
   void SaveAnew(Table table);
   // Forgets all but members and users. Returns what there was, to be given up on any thread: it may be millions of keys.
-  [[nodiscard]] std::shared_ptr<void> ClearKeys();
+  // With `keeps_index`, the keys stay for an incremental snapshot, and the caller adds their digest.
+  [[nodiscard]] std::shared_ptr<void> ClearKeys(bool keeps_index = false);
   // Forgets the records that Restore() took. `before`: keys_digest before the first of them.
   void ForgetRestoredRecords(StateDigest before);
 

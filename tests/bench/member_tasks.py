@@ -13,13 +13,9 @@ from harness.cluster import Node
 
 LOG_ENTRIES_KEPT = 5000  # The default of both servers.
 LOG_SEGMENT_MB = 64
+LOG_RETAINED_SHARE = 32  # For an absent member, Keyway retains this part of the store's size, or one segment.
 ETCD_LOG_HOLD_S = 30  # etcd does not cut its log for this long after it has sent a snapshot.
 SNAPSHOT_APPLIED = "applied snapshot"  # Both servers log these words.
-
-
-def choose_log_retention_mb(megabytes: int) -> int:
-    """With the default of 4 GiB, a Keyway member would have to miss several times the store's size."""
-    return min(256, max(1, megabytes // 4))
 
 
 def write_small_entries(store: OperatedStore) -> None:
@@ -41,7 +37,7 @@ def pad_log(member: Node, megabytes: int) -> None:
         member.client.KV.Txn(request)
 
 
-def cut_log(store: OperatedStore, index: int, retention_mb: int = 0) -> None:
+def cut_log(store: OperatedStore, index: int) -> None:
     """Writes until the member's log has lost the entry after `index`. Keyway deletes only whole segments."""
     if store.is_etcd:
         write_small_entries(store)
@@ -55,7 +51,7 @@ def cut_log(store: OperatedStore, index: int, retention_mb: int = 0) -> None:
         return is_cut()
 
     if not is_cut():
-        pad_log(store.member, LOG_SEGMENT_MB + retention_mb)
+        pad_log(store.member, LOG_SEGMENT_MB + max(LOG_SEGMENT_MB, store.megabytes // LOG_RETAINED_SHARE))
     store.make_meter().wait_for("cutting the log", write_and_check)
 
 
@@ -124,7 +120,7 @@ def measure_returning_member(store: OperatedStore, meter: TaskMeter) -> None:
     learner.stop(meter.limit_s)
     if store.is_etcd:
         time.sleep(ETCD_LOG_HOLD_S)
-    cut_log(store, store.member.client.status().raftIndex, choose_log_retention_mb(store.megabytes))
+    cut_log(store, store.member.client.status().raftIndex)
     measure_snapshot_transfer(store, learner, meter)
 
 

@@ -155,20 +155,16 @@ def run_cluster_task(name: str, megabytes: int) -> TaskResult:
     return TaskResult(name, figures)
 
 
-def make_operated_cluster(server: str, tasks: Sequence[str], megabytes: int, has_tls: bool) -> Cluster:
+def make_operated_cluster(server: str, megabytes: int, has_tls: bool) -> Cluster:
     quota_bytes = max(2 << 30, 4 * megabytes * 10**6)
-    cluster = make_cluster(server, 1, suffix="-operator", tls=str(int(has_tls)), quota_bytes=quota_bytes)
-    if "returning-member" in tasks:
-        retention_bytes = member_tasks.choose_log_retention_mb(megabytes) << 20
-        cluster.one.sections = {"[raft]": {"log_retention_bytes": retention_bytes}}
-    return cluster
+    return make_cluster(server, 1, suffix="-operator", tls=str(int(has_tls)), quota_bytes=quota_bytes)
 
 
 def run_store_tasks(
     server: str, tasks: Sequence[str], megabytes: int, nodes: int, value_bytes: int
 ) -> Iterator[TaskResult]:
     """Fills one store for all tasks. The traffic is light if `nodes` is 0, and otherwise Kubernetes' with TLS."""
-    with make_operated_cluster(server, tasks, megabytes, has_tls=nodes > 0) as cluster:
+    with make_operated_cluster(server, megabytes, has_tls=nodes > 0) as cluster:
         member = cluster.start().one
         traffic: Traffic = (
             KubernetesTraffic(member, megabytes, nodes)

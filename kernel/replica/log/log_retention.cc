@@ -27,7 +27,7 @@ LogMeasurement MeasureAgainstBudget(const LogPlugin& log, uint64_t budget_bytes)
 
 }  // namespace
 
-uint64_t LogRetention::ChooseFirstKept(uint64_t unretained, uint64_t needed) {
+uint64_t LogRetention::ChooseFirstKept(uint64_t unretained, uint64_t needed, uint64_t useful_bytes) {
   const bool is_enabled =
       self_->config.policy.log_retention_bytes != 0 && log_->log().table->usage != nullptr;
   if (!is_enabled || needed == 0 || needed >= unretained) {
@@ -38,7 +38,7 @@ uint64_t LogRetention::ChooseFirstKept(uint64_t unretained, uint64_t needed) {
     return unretained;
   }
   is_exhausted_ = first_within_ > needed;
-  if (is_exhausted_ && self_->now_ms() >= warn_after_ms_) {
+  if (is_exhausted_ && !is_limit_useful_ && self_->now_ms() >= warn_after_ms_) {
     constexpr uint64_t kWarningIntervalMs = 60'000;
     warn_after_ms_ = self_->now_ms() + kWarningIntervalMs;
     Log(self_->logger, KW_LOG_WARN, "log_retention_exhausted",
@@ -50,20 +50,23 @@ uint64_t LogRetention::ChooseFirstKept(uint64_t unretained, uint64_t needed) {
               : "the member that lags will receive a snapshot; free space on the log's disk to avoid that"}});
   }
   first_retained_ = std::clamp(first_within_, needed, unretained);
-  MeasureLog();
+  MeasureLog(useful_bytes);
   return first_retained_;
 }
 
-void LogRetention::MeasureLog() {
+void LogRetention::MeasureLog(uint64_t useful_bytes) {
   if (is_measuring_) return;
   is_measuring_ = true;
   const auto result = std::make_shared<LogMeasurement>();
   log_->executor()->Run(
       Lane::kRead,
-      [result, log = log_->log(), budget = self_->config.policy.log_retention_bytes] {
+      [result, log = log_->log(), budget = std::min(useful_bytes, self_->config.policy.log_retention_bytes)] {
         *result = MeasureAgainstBudget(log, budget);
       },
-      [this, result] { OnMeasured(result->usage, result->limit_bytes); });
+      [this, result, useful_bytes] {
+        is_limit_useful_ = result->limit_bytes == useful_bytes;
+        OnMeasured(result->usage, result->limit_bytes);
+      });
 }
 
 void LogRetention::OnMeasured(const kw_log_usage& usage, uint64_t limit_bytes) {

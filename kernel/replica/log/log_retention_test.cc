@@ -77,6 +77,15 @@ TEST_F(LongLog, IsRetainedWithinTheBudget) {
   EXPECT_FALSE(retention_.is_active());
 }
 
+TEST_F(LongLog, IsNotRetainedBeyondTheCostOfASnapshot) {
+  const uint64_t useful_bytes = EstimateUsefulLogBytes(32'000 * kMiB);
+  retention_.ChooseFirstKept(kLast, 7000, useful_bytes);
+  member_.lanes.Run();
+
+  EXPECT_EQ(retention_.ChooseFirstKept(kLast, 7000, useful_bytes), 9001U);
+  EXPECT_EQ(EstimateUsefulLogBytes(5 * kMiB), kLogBytesKept);
+}
+
 TEST_F(LongLog, TakesAtMostHalfOfWhatTheDiskCanSpare) {
   CoreConfig config;
   config.policy.log_retention_bytes = UINT64_MAX;

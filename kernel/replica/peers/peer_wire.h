@@ -44,6 +44,8 @@ enum class FrameKind : uint8_t {
   kProposeQuery = 11,  // u64 term | u32 count | u64 ids: which of these have not come?
   kProposeLost = 12,   // u64 term | u32 count | u64 ids: these, and they will not be taken any more
   kSnapshotSize = 13,  // u64 snapshot index | u64 estimated bytes of all its items
+  kSnapshotBaseQuery = 14,  // u64 transfer. See snapshot.h.
+  kSnapshotBase = 15,       // u64 transfer | u64 base revision, or 0 for a whole snapshot
   kReportQuery = 20,   // See service/member_reports.h.
   kReportAnswer = 21,
   kDiscoveryRequest = 32,  // See discovery_wire.h.

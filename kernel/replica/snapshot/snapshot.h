@@ -3,8 +3,8 @@
 // Snapshots between members: the logical contents of the engine's tables (not its files), so that
 // members with different engines can exchange them. A frame carries one chunk:
 //
-//   u64 term of the leader | u64 chunk number | u8 flags | bytes applied | u32 crc32c of the rest |
-//   items: u8 table | bytes key | bytes value
+//   u64 term of the leader | u64 chunk number | u8 flags | bytes applied | u64 base, if it is incremental |
+//   u32 crc32c of the rest | items: u8 table | bytes key | bytes value
 //
 // With each tick, the sender also reports its estimate of the snapshot's size in a frame of its own.
 //
@@ -13,6 +13,10 @@
 // the order leases, members, revisions; keys ascend. The receiver writes each chunk and acknowledges
 // it, and only a window of chunks is on its way: a slow receiver slows the sender. Those are kept
 // until they are acknowledged, and sent again after a lost connection: the transfer resumes.
+//
+// An incremental snapshot leaves out the records up to the receiver's revision, its base, for which the sender asks first.
+// A compaction may have removed any of those records, so the first chunks list the remaining ones instead of items
+// (kernel/mvcc/version_lists.h). The digest covers the whole state. If it differs, the receiver asks for a whole snapshot.
 #pragma once
 
 #include <cstdint>
@@ -43,6 +47,11 @@ inline constexpr uint64_t kSnapshotWaitEnded = UINT64_MAX - 4;  // That receiver
 inline constexpr uint64_t kSnapshotNoSpaceEveryMs = 1000;
 // The flags of a chunk. With the second, the leader allows the receiver to discard its data first.
 inline constexpr uint8_t kChunkIsLast = 1, kChunkMayDiscard = 2;
+inline constexpr uint8_t kChunkIsIncremental = 4, kChunkListsVersions = 8;
+// A member that supports this cluster version answers the question for its base, even before the upgrade is finalized.
+inline constexpr uint32_t kIncrementalSnapshotsSince = 9;
+// An incremental snapshot needs the compactions of both members to have finished. Each waits for its own this long.
+inline constexpr uint64_t kSnapshotCompactionWaitMs = 20'000;
 // Without progress, chunks are sent again: after this time at most.
 inline constexpr uint64_t kSnapshotResendMinMs = 1000, kSnapshotResendMaxMs = 5000;
 
@@ -61,7 +70,9 @@ class SnapshotReader {
   };
 
   // Reads a snapshot for a member, which compares it with the applied digest itself.
-  SnapshotReader(const StorePlugin& store, size_t chunk_bytes) : store_(store), chunk_bytes_(chunk_bytes) {}
+  // It leaves out the records up to `base_revision`.
+  SnapshotReader(const StorePlugin& store, size_t chunk_bytes, int64_t base_revision = 0)
+      : store_(store), chunk_bytes_(chunk_bytes), from_revision_(base_revision + 1), skips_left_out_(base_revision != 0) {}
   // Reads a backup. Its last chunk fails with KW_DATA_LOSS unless all items add up to the applied digest. For that, the
   // first pass also reads the records that are left out, so a chunk may be empty.
   SnapshotReader(const StorePlugin& store, size_t chunk_bytes, Backup backup)

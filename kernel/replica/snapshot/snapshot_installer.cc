@@ -21,7 +21,10 @@ std::optional<SnapshotInstaller::Chunk> SnapshotInstaller::Decode(Reader* reader
   const uint8_t flags = reader->Byte();
   chunk.is_last = (flags & kChunkIsLast) != 0;
   chunk.may_discard = (flags & kChunkMayDiscard) != 0;
+  chunk.lists_versions = (flags & kChunkListsVersions) != 0;
   const std::optional<Applied> applied = DecodeApplied(reader->Bytes());
+  if ((flags & kChunkIsIncremental) != 0) chunk.base_revision = static_cast<int64_t>(reader->Fixed64());
+  if (chunk.lists_versions && chunk.base_revision == 0) return std::nullopt;
   chunk.items = reader->Raw(reader->remaining());
   if (!reader->ok() || !applied.has_value() || !IsChunkIntact(chunk.items)) return std::nullopt;
   chunk.applied = *applied;
@@ -44,7 +47,8 @@ void SnapshotInstaller::OnChunk(const FrameHeader& header, Reader* reader) {
   if (!install_.has_value()) Begin(header.from, *chunk);
   ++install_->next_chunk;
   install_->last_ms = parts_.self->now_ms();
-  install_->taking.push_back({chunk->number, chunk->is_last, SharedBytes::Copy(chunk->items)});
+  install_->taking.push_back({chunk->number, chunk->is_last, SharedBytes::Copy(chunk->items),
+                              chunk->lists_versions ? Content::kVersionList : Content::kItems});
   progress_.Add(chunk->items.size());
 }
 
@@ -90,6 +94,7 @@ bool SnapshotInstaller::IsNext(uint64_t from, const Chunk& chunk) {
     return false;
   }
   const bool is_known = install_.has_value() && install_->from == from &&
+                        install_->increment.base_revision == chunk.base_revision &&
                         install_->applied.index == applied.index &&
                         install_->applied.digest == applied.digest;
   // Until the log is reset, only the engine proves what was acknowledged since the last snapshot. And an engine that
@@ -98,7 +103,9 @@ bool SnapshotInstaller::IsNext(uint64_t from, const Chunk& chunk) {
     Acknowledge(from, applied.index, kSnapshotWriting, true);
     return false;
   }
-  if (!is_known && chunk.number != 0) {
+  const State& state = *parts_.state;
+  const bool lacks_base = chunk.base_revision != 0 && (state.is_partial || chunk.base_revision != state.mvcc->revision());
+  if (!is_known && (chunk.number != 0 || lacks_base)) {
     Acknowledge(from, applied.index, chunk.number, false);
     return false;
   }
@@ -116,7 +123,8 @@ bool SnapshotInstaller::IsNext(uint64_t from, const Chunk& chunk) {
 void SnapshotInstaller::Begin(uint64_t from, const Chunk& chunk) {
   const Applied& applied = chunk.applied;
   Log(parts_.self->logger, KW_LOG_INFO, "snapshot_install_started",
-      {{"from", HexId(from)}, {"index", applied.index}, {"revision", applied.revision}});
+      {{"from", HexId(from)}, {"index", applied.index}, {"revision", applied.revision},
+       {"base_revision", chunk.base_revision}});
   install_ = Install();  // Not emplace(): clang takes Install for not constructible there.
   install_->id = ++last_id_;
   install_->term = chunk.term;
@@ -126,6 +134,11 @@ void SnapshotInstaller::Begin(uint64_t from, const Chunk& chunk) {
   install_->applied = applied;
   progress_.Begin(SnapshotProgress::Phase::kReceiving);
   EndWait();
+  if (chunk.base_revision != 0) {
+    install_->increment.base_revision = chunk.base_revision;
+    install_->phase = Phase::kSettling;
+    return;
+  }
   const State& state = *parts_.state;
   const bool has_data = state.is_partial ? state.has_retired_copy : parts_.raft->applied_index() != 0;
   const bool may_discard = chunk.may_discard || parts_.self->now_ms() < std::exchange(may_discard_until_ms_, 0);
@@ -142,11 +155,14 @@ void SnapshotInstaller::DiscardState(Phase phase, std::string_view mark) {
   parts_.raft->SetNeedsSnapshot(true);
   ++state.epoch;
   hooks_.on_begin();
-  parts_.executor->Run(Lane::kScan, [old = state.ClearKeys()]() mutable { old.reset(); }, [] {});
+  const bool is_incremental = install_->increment.base_revision != 0;
+  parts_.executor->Run(Lane::kScan, [old = state.ClearKeys(is_incremental)]() mutable { old.reset(); }, [] {});
   state.changes.Put(kTableMeta, kMetaInstalling, SharedBytes::Copy(mark));
   state.changes.Delete(kTableMeta, kMetaApplied);
   state.changes.Delete(kTableMeta, kMetaRetired);
-  for (Table table : kReplicatedTables) state.changes.Clear(table);
+  for (Table table : kReplicatedTables) {
+    if (!is_incremental || table != kTableRevisions) state.changes.Clear(table);
+  }
   // The chunks of an earlier attempt may have outlived a restart.
   if (phase == Phase::kDirect && state.is_staging) state.changes.DeleteRange(kTableIndex, kStagedChunkPrefix, "");
 }
@@ -154,97 +170,144 @@ void SnapshotInstaller::DiscardState(Phase phase, std::string_view mark) {
 // ---- staging ---------------------------------------------------------------------------------------------
 
 // The member takes part in Raft while it stages, so the snapshot may have become useless or belong to an ended epoch.
-void SnapshotInstaller::StepStaging() {
+// Returns whether there is more to do at once. Every other step follows a job or a frame.
+bool SnapshotInstaller::StepStaging() {
   const raft::Raft& raft = *parts_.raft;
   Install& install = *install_;
+  // A member whose log advances must be able to store it. Its sender may be gone, so it does not wait for a stall.
+  const bool has_moved = install.increment.base_revision != 0 && install.phase != Phase::kStaged && raft.term() != install.term;
   if (HasEntry(install.applied) || raft.role() == raft::Role::kLeader || !parts_.self->fence.empty() ||
-      raft::EpochOf(raft.term()) != raft::EpochOf(install.term)) {
-    return Abandon(install.next_chunk);
+      raft::EpochOf(raft.term()) != raft::EpochOf(install.term) || has_moved ||
+      (holds_store() && raft.commit_index() != install.increment.base_index)) {
+    Abandon(install.next_chunk);
+    return true;
   }
-  if (writes_ == 0 && !install.taking.empty()) return InspectChunks();
-  if (install.phase != Phase::kStaged || raft.role() != raft::Role::kFollower || raft.takeover_epoch() != 0) return;
+  if (install.phase == Phase::kSettling) return Settle();
+  if (writes_ == 0 && !install.taking.empty()) {
+    if (install.taking.front().content == Content::kVersionList) return MatchVersions();
+    InspectChunks();
+  }
+  if (install.phase != Phase::kStaged || raft.role() != raft::Role::kFollower || raft.takeover_epoch() != 0) return false;
+  Switch();
+  return true;
+}
+
+void SnapshotInstaller::Switch() {
+  Install& install = *install_;
+  State& state = *parts_.state;
   DiscardState(Phase::kUnpacking, EncodeUnpackingMark(install.applied, install.staged_count));
+  Increment& increment = install.increment;
+  if (increment.base_revision != 0) {
+    state.keys_digest = increment.kept_digest;
+    increment.next_record = {increment.base_revision + 1};
+    if (install.applied.compacted) state.mvcc->obsolete().OnCompacted(install.applied.compact_revision);
+    // Reclaiming may rewrite the whole store. A little obsolete data does no harm, unless the quota is near.
+    const uint64_t quota_bytes = parts_.self->config.quota_bytes;
+    kw_kv_stats stats;
+    skips_reclaim_ = parts_.engine->Stats(&stats) && increment.obsolete_bytes < stats.live_bytes / 8 &&
+                     (quota_bytes == 0 || stats.live_bytes < quota_bytes / 4 * 3);
+  }
   progress_.Begin(SnapshotProgress::Phase::kUnpacking, install.staged_bytes);
   install.written = 0;
   // A batch of its own frees the space of the old data before any of it is needed.
-  parts_.engine->Write(std::exchange(parts_.state->changes, {}), [] {});
-  ReadChunks();
+  parts_.engine->Write(std::exchange(state.changes, {}), [] {});
 }
 
 void SnapshotInstaller::InspectChunks() {
   auto inspection = std::make_shared<Inspection>();
-  inspection->digest = install_->staged_digest;
+  inspection->cut.digest = install_->staged_digest;
   for (const Taking& chunk : install_->taking) {
-    if (inspection->bytes >= kStagedBatchBytes) break;
+    if (inspection->bytes >= kStagedBatchBytes || chunk.content == Content::kVersionList) break;
     inspection->bytes += inspection->chunks.emplace_back(chunk).items.size();
   }
-  const uint64_t total_bytes = install_->staged_bytes == 0 ? EstimateSnapshotBytes() : 0;
+  const int64_t base_revision = install_->increment.base_revision;
+  const uint64_t total_bytes = install_->staged_bytes == 0 && base_revision == 0 ? EstimateSnapshotBytes() : 0;
   ++writes_;
   parts_.executor->Run(
       Lane::kStore,
-      [this, inspection, total_bytes] {
+      [this, inspection, total_bytes, base_revision] {
         inspection->fits = HasSpace(inspection->bytes, total_bytes);
         for (const Taking& chunk : inspection->chunks) {
-          inspection->is_well_formed &= CutChunk(chunk.items.view(), &inspection->staged, &inspection->digest);
+          inspection->is_well_formed &= CutChunk(chunk.items, base_revision, &inspection->cut);
         }
       },
       [this, inspection, id = install_->id] {
         --writes_;
-        if (IsCurrent(id)) StageChunks(*inspection);
+        if (IsCurrent(id)) StageChunks(inspection.get());
       });
 }
 
-void SnapshotInstaller::StageChunks(const Inspection& inspection) {
-  const Taking& last = inspection.chunks.back();
-  if (!inspection.is_well_formed || (last.is_last && !IsSound(inspection.digest.value()))) {
-    return Abandon(kSnapshotDamaged);
-  }
-  if (!inspection.fits) return OnNoSpace(install_->staged_bytes + inspection.bytes);
-  StoreBatch batch;
+void SnapshotInstaller::StageChunks(Inspection* inspection) {
+  const Taking& last = inspection->chunks.back();
+  CutItems& cut = inspection->cut;
+  const bool differs = last.is_last && cut.digest.value() != install_->applied.digest;
+  if (differs && install_->increment.base_revision != 0) return FallBack("the digest differs");
+  if (!inspection->is_well_formed || (last.is_last && !IsSound(cut.digest.value()))) return Abandon(kSnapshotDamaged);
+  if (!inspection->fits) return OnNoSpace(install_->staged_bytes + inspection->bytes);
+  StoreBatch batch = std::move(cut.records);
   if (install_->staged_bytes == 0) {
     parts_.state->is_staging = true;
     maybe_reclaimed_ = nullptr;
+    skips_reclaim_ = false;
     batch.Put(kTableMeta, kMetaStaging, SharedBytes::Copy("1"));
     batch.DeleteRange(kTableIndex, kStagedChunkPrefix, "");
   }
-  for (const SharedBytes& chunk : inspection.staged) {
+  // The last staged chunk ends the installation, so it has no items that the index would need before.
+  if (last.is_last) cut.staged.push_back(MakeChunk({}));
+  for (const SharedBytes& chunk : cut.staged) {
     batch.Put(kTableIndex, MakeStagedChunkKey(install_->staged_count++), chunk);
+    install_->increment.obsolete_bytes += chunk.size();
   }
-  for (size_t i = 0; i < inspection.chunks.size(); ++i) install_->taking.pop_front();
-  install_->staged_bytes += inspection.bytes;
-  install_->staged_digest = inspection.digest;
+  for (size_t i = 0; i < inspection->chunks.size(); ++i) install_->taking.pop_front();
+  install_->staged_bytes += inspection->bytes;
+  install_->staged_digest = cut.digest;
   ++writes_;
-  parts_.engine->Write(std::move(batch), [this, id = install_->id, number = last.number, is_last = last.is_last] {
+  // Only the end of the installation acknowledges the last chunk.
+  const uint64_t written = last.is_last || last.content == Content::kDeletes ? last.number : last.number + 1;
+  parts_.engine->Write(std::move(batch), [this, id = install_->id, written, is_last = last.is_last] {
     --writes_;
     if (!IsCurrent(id)) return;
     install_->last_ms = parts_.self->now_ms();
-    install_->written = is_last ? number : number + 1;  // Only the end of the installation acknowledges the last chunk.
+    install_->written = written;
     if (is_last) install_->phase = Phase::kStaged;
-    if (install_->written != 0) Acknowledge(install_->from, install_->applied.index, install_->written - 1, true);
+    if (written != 0) Acknowledge(install_->from, install_->applied.index, written - 1, true);
   });
 }
 
+// The new records of an incremental snapshot are read back before its last chunk.
 void SnapshotInstaller::ReadChunks() {
+  const Increment& increment = install_->increment;
+  const bool is_records =
+      increment.base_revision != 0 && !increment.is_indexed && install_->taken + 1 == install_->staged_count;
+  auto next_record = std::make_shared<mvcc::Revision>(increment.next_record);
   install_->is_reading = true;
   parts_.engine->Read<StagedChunks>(
       Lane::kScan,
-      [store = parts_.engine->store(), from = install_->taken](StagedChunks* read) {
-        *read = ReadStagedChunks(store, from);
+      [store = parts_.engine->store(), from = install_->taken, is_records, next_record](StagedChunks* read) {
+        *read = is_records ? ReadStoredRecords(store, next_record.get()) : ReadStagedChunks(store, from);
       },
-      [this, id = install_->id](StagedChunks* read) {
+      [this, id = install_->id, is_records, next_record](StagedChunks* read) {
         if (!IsCurrent(id)) return;
-        install_->is_reading = false;
-        if (read->code != KW_OK && read->code != KW_DATA_LOSS) {
-          return parts_.self->Fail(parts_.self->config.store_name + " cannot be read: " + read->error,
-                                   parts_.engine->read_failure_reason());
-        }
-        if (read->code != KW_OK || read->first != install_->taken) return Abandon(install_->next_chunk);
-        for (uint64_t number = read->first; SharedBytes& chunk : read->chunks) {
-          progress_.Add(chunk.size());
-          install_->taking.push_back({number, number + 1 == install_->staged_count, std::move(chunk)});
-          ++number;
-        }
+        install_->increment.next_record = *next_record;
+        OnChunksRead(read, is_records);
       });
+}
+
+void SnapshotInstaller::OnChunksRead(StagedChunks* read, bool is_records) {
+  install_->is_reading = false;
+  if (read->code != KW_OK && read->code != KW_DATA_LOSS) {
+    return parts_.self->Fail(parts_.self->config.store_name + " cannot be read: " + read->error,
+                             parts_.engine->read_failure_reason());
+  }
+  if (read->code != KW_OK || (!is_records && read->first != install_->taken)) return Abandon(install_->next_chunk);
+  Increment& increment = install_->increment;
+  if (is_records) increment.is_indexed = read->chunks.front().size() == kChunkCrcBytes;
+  for (uint64_t number = read->first; SharedBytes& chunk : read->chunks) {
+    const bool is_last = !is_records && number + 1 == install_->staged_count;
+    if (is_last && increment.base_revision != 0 && !increment.is_indexed) break;
+    progress_.Add(chunk.size());
+    install_->taking.push_back({number++, is_last, std::move(chunk), is_records ? Content::kStoredRecords : Content::kItems});
+  }
 }
 
 // The store is as large as both copies until its space is reclaimed, and some engines count the deleted chunks as live.
@@ -257,7 +320,8 @@ void SnapshotInstaller::ReclaimStagingSpace() {
     ++writes_;
     parts_.engine->Write(std::move(batch), [this] {
       --writes_;
-      if (!parts_.self->failed()) maybe_reclaimed_ = parts_.engine->Reclaim();
+      if (parts_.self->failed()) return;
+      maybe_reclaimed_ = skips_reclaim_ ? std::make_shared<Reclaimed>(true) : parts_.engine->Reclaim();
     });
   } else if (maybe_reclaimed_->is_done.load()) {
     maybe_reclaimed_ = nullptr;
@@ -356,11 +420,15 @@ bool SnapshotInstaller::TakeSome() {
 bool SnapshotInstaller::TakeOfFirst(size_t* items_left) {
   Taking& chunk = install_->taking.front();
   Reader rest(chunk.items.view().substr(chunk.done));
-  for (; *items_left != 0 && !rest.empty(); --*items_left) {
-    if (!TakeItem(chunk.items, &rest)) return false;
+  while (*items_left != 0 && !rest.empty()) {
+    if (!TakeItem(chunk, &rest, items_left)) return false;
   }
   chunk.done = chunk.items.size() - rest.remaining();
   if (!rest.empty()) return true;
+  if (chunk.content == Content::kStoredRecords) {
+    install_->taking.pop_front();
+    return true;
+  }
   if (chunk.is_last && !IsSound(parts_.state->DigestWith(install_->membership))) return false;
   if (is_unpacking()) parts_.state->changes.Delete(kTableIndex, MakeStagedChunkKey(chunk.number));
   install_->taken = chunk.number + 1;
@@ -372,13 +440,17 @@ bool SnapshotInstaller::TakeOfFirst(size_t* items_left) {
   return true;
 }
 
-bool SnapshotInstaller::TakeItem(const SharedBytes& items, Reader* reader) {
+bool SnapshotInstaller::TakeItem(const Taking& chunk, Reader* reader, size_t* items_left) {
   const std::optional<SnapshotItem> item = ReadSnapshotItem(reader);
-  if (!item.has_value() ||
+  if (!item.has_value()) return false;
+  const bool is_deletion = item->table == kObsoleteRecordsTable && install_->increment.base_revision != 0;
+  if (!is_deletion &&
       !parts_.state->Restore(item->table, item->key, item->value, &install_->membership, &install_->users)) {
     return false;
   }
-  parts_.state->changes.PutPart(item->table, item->key, items, item->value);
+  // A delete costs about an eighth of another item.
+  *items_left -= std::min(*items_left, 1 + (is_deletion ? item->value.size() / mvcc::kRevisionKeyBytes / 8 : 0));
+  if (chunk.content != Content::kStoredRecords) UnpackItem(*item, chunk.items, &parts_.state->changes);
   return true;
 }
 
@@ -417,10 +489,9 @@ void SnapshotInstaller::OnWritten(uint64_t chunk, bool is_last) {
 
 bool SnapshotInstaller::Step() {
   if (!install_.has_value()) return false;
-  if (install_->phase == Phase::kStaging || install_->phase == Phase::kStaged) {
-    StepStaging();
-    return false;  // Every further step follows a job or a frame.
-  }
+  if (install_->phase != Phase::kUnpacking && install_->phase != Phase::kDirect) return StepStaging();
+  const size_t work = parts_.self->config.steps.read_keys_per_turn;
+  if (!install_->increment.matcher.DropStale(parts_.state->mvcc.get(), work)) return true;
   if (!install_->taking.empty()) {
     install_->last_ms = parts_.self->now_ms();
     if (!TakeSome()) Abandon(kSnapshotDamaged);
@@ -441,7 +512,7 @@ void SnapshotInstaller::End() {
   state.mvcc->OnStored(applied.revision);
   state.members = std::move(install.membership);
   state.users = std::move(install.users);
-  state.is_partial = false;
+  state.is_partial = wants_whole_ = false;
   ++state.epoch;
   if (parts_.raft->InstallSnapshot(applied.index, applied.term, state.members.Configuration())) {
     is_log_resetting_ = true;
@@ -454,7 +525,8 @@ void SnapshotInstaller::End() {
   }
   parts_.raft->SetNeedsSnapshot(false);
   Log(parts_.self->logger, KW_LOG_INFO, "applied snapshot",
-      {{"index", applied.index}, {"term", applied.term}, {"revision", applied.revision}});
+      {{"index", applied.index}, {"term", applied.term}, {"revision", applied.revision},
+       {"base_revision", install.increment.base_revision}});
   Count(install, true);
   hooks_.on_end(applied);
   Acknowledge(install.from, applied.index, kSnapshotInstalled, true);
@@ -484,6 +556,7 @@ void SnapshotInstaller::Drop() {
   if (install_->staged_bytes != 0) {
     StoreBatch batch;
     batch.DeleteRange(kTableIndex, kStagedChunkPrefix, "");
+    if (holds_store()) batch.ClearRecordsAbove(install_->increment.base_revision);
     if (is_unpacking()) batch.Put(kTableMeta, kMetaInstalling, SharedBytes::Copy("1"));
     parts_.engine->Write(std::move(batch), [] {});
   }

@@ -16,25 +16,77 @@ constexpr uint64_t kWindowPeriodMs = 1000;
 
 }  // namespace
 
-void SnapshotSender::Start(uint64_t peer, bool may_discard) {
+void SnapshotSender::Start(uint64_t peer, Kind kind) {
   if (transfers_.contains(peer)) return;
   waiting_ms_.erase(peer);
   Transfer& transfer = transfers_[peer];
-  transfer.may_discard = may_discard;
+  transfer.may_discard = kind == Kind::kReplacing;
   transfer.begun_ns = self_->now_ns;
   transfer.term = raft_->term();
   transfer.id = next_id_++;
   transfer.pass = self_->background->BeginPass(WorkKind::kSnapshot);
-  transfer.reader =
-      std::make_shared<SnapshotReader>(engine_->store(), self_->config.steps.snapshot_chunk_bytes);
   transfer.progress_ms = self_->now_ms();
   Log(self_->logger, KW_LOG_INFO, "snapshot_send_started", {{"to", HexId(peer)}});
   self_->rare_metrics.OnSnapshotBegun(RareMetrics::Way::kSend, peer);
-  Pump(peer, &transfer);
+  if (kind != Kind::kIncremental) return BeginReading(peer, &transfer, 0);
+  transfer.phase = Phase::kAsking;
+  AskForBase(peer, transfer);
+}
+
+void SnapshotSender::AskForBase(uint64_t peer, const Transfer& transfer) const {
+  std::string head = port_->Frame(FrameKind::kSnapshotBaseQuery, peer);
+  PutFixed64(&head, transfer.id);
+  port_->Send(peer, KW_LANE_CONTROL, head);
+}
+
+void SnapshotSender::OnBase(const FrameHeader& header, Reader* reader) {
+  const uint64_t id = reader->Fixed64();
+  const auto base_revision = static_cast<int64_t>(reader->Fixed64());
+  const auto at = transfers_.find(header.from);
+  if (!reader->ok() || at == transfers_.end() || at->second.id != id || at->second.phase != Phase::kAsking) return;
+  Transfer& transfer = at->second;
+  transfer.progress_ms = self_->now_ms();
+  if (base_revision <= 0 || base_revision > state_->mvcc->revision()) return BeginReading(header.from, &transfer, 0);
+  transfer.increment.base_revision = base_revision;
+  transfer.phase = Phase::kWaiting;
+}
+
+bool SnapshotSender::Step(bool is_compaction_stored) {
+  for (auto& [peer, transfer] : transfers_) {
+    Increment& increment = transfer.increment;
+    if (transfer.phase == Phase::kWaiting && is_compaction_stored) {
+      transfer.phase = Phase::kListing;
+      increment.lister.emplace(increment.base_revision, self_->config.steps.snapshot_chunk_bytes);
+    } else if (transfer.phase == Phase::kWaiting && self_->now_ms() > transfer.progress_ms + kSnapshotCompactionWaitMs) {
+      BeginReading(peer, &transfer, 0);
+    }
+    if (!increment.lister.has_value()) continue;
+    transfer.progress_ms = self_->now_ms();
+    if (increment.lister->Step(state_->mvcc->index(), self_->config.steps.read_keys_per_turn)) {
+      increment.unsent_parts = increment.lister->TakeParts();
+      increment.lister.reset();
+      BeginReading(peer, &transfer, increment.base_revision);
+    }
+    return true;
+  }
+  return false;
+}
+
+void SnapshotSender::BeginReading(uint64_t peer, Transfer* transfer, int64_t base_revision) {
+  transfer->phase = base_revision != 0 ? Phase::kOpening : Phase::kSending;
+  transfer->increment.base_revision = base_revision;
+  transfer->reader =
+      std::make_shared<SnapshotReader>(engine_->store(), self_->config.steps.snapshot_chunk_bytes, base_revision);
+  Pump(peer, transfer);
 }
 
 void SnapshotSender::Pump(uint64_t peer, Transfer* transfer) {
-  if (transfer->is_reading || transfer->is_done || transfer->IsWindowFull()) return;
+  std::deque<std::string>& parts = transfer->increment.unsent_parts;
+  for (; transfer->phase == Phase::kSending && !parts.empty() && !transfer->IsWindowFull(); parts.pop_front()) {
+    const uint32_t crc32c = kw_crc32c(0, parts.front().data(), parts.front().size());
+    AddChunk(peer, transfer, {std::move(parts.front()), crc32c}, kChunkListsVersions);
+  }
+  if (transfer->reader == nullptr || transfer->is_reading || transfer->IsWindowFull()) return;
   transfer->is_reading = true;
   self_->background->Schedule(transfer->pass, [this, peer, id = transfer->id] { Read(peer, id); });
 }
@@ -45,7 +97,8 @@ void SnapshotSender::Read(uint64_t peer, uint64_t id) {
   const Transfer* const transfer = &found->second;
   // The window may have shrunk while the slice waited.
   const size_t inflight = std::min<size_t>(transfer->next_chunk - transfer->acknowledged, transfer->window() - 1);
-  const size_t count = std::min(transfer->window() - inflight, kChunksPerRead);
+  // The list of versions precedes all items, and its chunks name the view's applied point.
+  const size_t count = transfer->phase == Phase::kOpening ? 0 : std::min(transfer->window() - inflight, kChunksPerRead);
   engine_->Read<Work>(
       Lane::kScan,
       [reader = transfer->reader, is_first = transfer->next_chunk == 0, count](Work* work) {
@@ -73,7 +126,8 @@ void SnapshotSender::OnRead(uint64_t peer, Transfer* transfer, Work* work) {
     return End(peer, 0);
   }
   // Only an import from etcd can have stored such a record. Its chunk is always the last one of a read.
-  if (const size_t bytes = work->chunks.back().items.size(); bytes > kRequestBytesMax + kFrameSlackBytes) {
+  if (const size_t bytes = work->chunks.empty() ? 0 : work->chunks.back().items.size();
+      bytes > kRequestBytesMax + kFrameSlackBytes) {
     Log(self_->logger, KW_LOG_WARN, "snapshot_send_failed",
         {{"to", HexId(peer)},
          {"reason", "a record of about " + std::to_string(bytes >> 20) +
@@ -82,23 +136,31 @@ void SnapshotSender::OnRead(uint64_t peer, Transfer* transfer, Work* work) {
   }
   if (transfer->next_chunk == 0) {
     transfer->applied = transfer->reader->applied();
-    transfer->estimated_bytes = EstimateBytes(*transfer->reader);
+    transfer->estimated_bytes = transfer->increment.base_revision == 0 ? EstimateBytes(*transfer->reader) : 0;
   }
+  transfer->phase = Phase::kSending;
   for (ReadChunk& chunk : work->chunks) {
-    std::string head = port_->Frame(FrameKind::kSnapshotChunk, peer);
-    PutFixed64(&head, transfer->term);
-    PutFixed64(&head, transfer->next_chunk++);
     const bool is_last = work->is_last && &chunk == &work->chunks.back();
-    head.push_back(static_cast<char>((is_last ? kChunkIsLast : 0) | (transfer->may_discard ? kChunkMayDiscard : 0)));
-    PutBytes(&head, EncodeApplied(transfer->applied));
-    PutFixed32(&head, chunk.crc32c);
-    transfer->unacknowledged.push_back({std::move(head), std::move(chunk.items)});
+    AddChunk(peer, transfer, std::move(chunk), is_last ? kChunkIsLast : 0);
   }
   transfer->is_done = work->is_last;
   if (transfer->is_done) transfer->reader.reset();
   transfer->progress_ms = self_->now_ms();
   Pump(peer, transfer);
   SendChunks(peer, transfer);
+}
+
+void SnapshotSender::AddChunk(uint64_t peer, Transfer* transfer, ReadChunk chunk, uint8_t flags) const {
+  const int64_t base_revision = transfer->increment.base_revision;
+  std::string head = port_->Frame(FrameKind::kSnapshotChunk, peer);
+  PutFixed64(&head, transfer->term);
+  PutFixed64(&head, transfer->next_chunk++);
+  head.push_back(static_cast<char>(flags | (transfer->may_discard ? kChunkMayDiscard : 0) |
+                                   (base_revision != 0 ? kChunkIsIncremental : 0)));
+  PutBytes(&head, EncodeApplied(transfer->applied));
+  if (base_revision != 0) PutFixed64(&head, static_cast<uint64_t>(base_revision));
+  PutFixed32(&head, chunk.crc32c);
+  transfer->unacknowledged.push_back({std::move(head), std::move(chunk.items)});
 }
 
 // Chunks that do not fit the transport's buffer follow with the next acknowledgement or tick.
@@ -152,8 +214,8 @@ bool SnapshotSender::OnAck(const FrameHeader& header, Reader* reader) {
     transfer.recent_acks_ms.push_back(self_->now_ms());
   }
   transfer.NoteProgress(self_->now_ms());
-  SendChunks(header.from, &transfer);
   Pump(header.from, &transfer);
+  SendChunks(header.from, &transfer);
   return false;
 }
 
@@ -175,6 +237,8 @@ void SnapshotSender::Tick() {
     SendSize(peer, transfer);
     if (transfer.IsStalled(now_ms)) {
       stalled.push_back(peer);
+    } else if (transfer.phase == Phase::kAsking) {
+      AskForBase(peer, transfer);
     } else if (transfer.IsResendDue(now_ms)) {
       // It may only be slow, and gets slower by this. But one that is writing must be asked in time to say so.
       transfer.patience_ms = std::min(2 * transfer.patience_ms, kSnapshotStallMs / 2);
@@ -189,7 +253,7 @@ void SnapshotSender::Tick() {
     if (now_ms > heard_ms + (3 * kSnapshotNoSpaceEveryMs)) {
       EndWait(peer);
     } else if (MayDiscard(peer)) {
-      Start(peer, /*may_discard=*/true);
+      Start(peer, Kind::kReplacing);
     }
   }
 }
@@ -212,12 +276,12 @@ void SnapshotSender::EndWait(uint64_t peer) {
 // Only what a member has said in this term counts as a copy, because an earlier leader may have let it discard its data.
 // The least advanced member goes first, so the best copy is the one that stays.
 bool SnapshotSender::MayDiscard(uint64_t peer) const {
-  const Member* const member = members_->Find(peer);
+  const Member* const member = state_->members.Find(peer);
   const std::vector<raft::PeerProgress> peers = raft_->progress();
   const auto own = std::ranges::find(peers, peer, &raft::PeerProgress::id);
   if (member == nullptr || own == peers.end()) return false;
   const auto is_of_site = [&](uint64_t id) {
-    const Member* const other = members_->Find(id);
+    const Member* const other = state_->members.Find(id);
     return other != nullptr && other->site == member->site;
   };
   bool has_other_copy = is_of_site(raft_->id());

@@ -9,15 +9,18 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "kernel/base/limits.h"
 #include "kernel/engine/engine.h"
+#include "kernel/mvcc/version_lists.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/self.h"
 #include "kernel/replica/snapshot/snapshot.h"
+#include "kernel/state/state.h"
 
 namespace keyway::core {
 
@@ -25,11 +28,24 @@ class SnapshotSender {
  public:
   // All outlive this. There is a `raft` before anything is sent.
   SnapshotSender(const Self* self, const std::unique_ptr<raft::Raft>& raft, Engine* engine,
-                 const PeerPort* port, const Membership* members)
-      : self_(self), raft_(raft), engine_(engine), port_(port), members_(members) {}
+                 const PeerPort* port, const State* state)
+      : self_(self), raft_(raft), engine_(engine), port_(port), state_(state) {}
 
   // Begins a transfer, unless one is under way. Raft is told how it ends.
-  void Start(uint64_t peer, bool may_discard = false);
+  enum class Kind : uint8_t {
+    kWhole,
+    kIncremental,  // It becomes a whole one if the receiver has no base.
+    kReplacing,    // A whole one with kChunkMayDiscard.
+  };
+  void Start(uint64_t peer, Kind kind = Kind::kWhole);
+  void OnBase(const FrameHeader& header, Reader* reader);
+  // Lists old versions for incremental snapshots. `is_compaction_stored` means that the engine has exactly the old versions
+  // that the index has. Returns whether there is more to do at once.
+  bool Step(bool is_compaction_stored);
+  // Returns whether a transfer waits for the compaction.
+  [[nodiscard]] bool awaits_compaction() const { return HasPhase(Phase::kWaiting); }
+  // While this is true the index must not be compacted, so that a list and its view of the engine agree.
+  [[nodiscard]] bool needs_versions() const { return HasPhase(Phase::kListing) || HasPhase(Phase::kOpening); }
   // Returns whether the receiver refuses what was sent, since it is not what its own digest says.
   [[nodiscard]] bool OnAck(const FrameHeader& header, Reader* reader);
   // The peer is connected again. The transfer goes on where the receiver stands; one that has started anew
@@ -44,6 +60,12 @@ class SnapshotSender {
   uint64_t FirstNeeded() const;
 
  private:
+  enum class Phase : uint8_t { kAsking, kWaiting, kListing, kOpening, kSending };
+  struct Increment {
+    int64_t base_revision = 0;  // It is 0 in a whole snapshot.
+    std::optional<mvcc::VersionLister> lister;
+    std::deque<std::string> unsent_parts;
+  };
   struct Chunk {
     std::string head, items;
   };
@@ -74,6 +96,8 @@ class SnapshotSender {
     uint64_t begun_ns = 0;
     uint64_t term = 0;  // Of this leadership: a later one is not ours to claim.
     uint64_t id = 0;    // Tells a late job of an earlier transfer to the same peer.
+    Phase phase = Phase::kSending;
+    Increment increment;
     std::shared_ptr<SnapshotReader> reader;
     BackgroundPass pass;
     Applied applied;                            // index 0: not open yet.
@@ -96,6 +120,12 @@ class SnapshotSender {
     bool is_last = false, is_ok = false;
   };
 
+  [[nodiscard]] bool HasPhase(Phase phase) const {
+    return std::ranges::any_of(transfers_, [phase](const auto& item) { return item.second.phase == phase; });
+  }
+  void AskForBase(uint64_t peer, const Transfer& transfer) const;
+  void BeginReading(uint64_t peer, Transfer* transfer, int64_t base_revision);
+  void AddChunk(uint64_t peer, Transfer* transfer, ReadChunk chunk, uint8_t flags) const;
   // Reads the next chunks, if the receiver is to have more.
   void Pump(uint64_t peer, Transfer* transfer);
   void Read(uint64_t peer, uint64_t id);
@@ -113,7 +143,7 @@ class SnapshotSender {
   const std::unique_ptr<raft::Raft>& raft_;
   Engine* const engine_;
   const PeerPort* const port_;
-  const Membership* const members_;
+  const State* const state_;
   std::map<uint64_t, Transfer> transfers_;  // By peer.
   // The peers that lack space, and when each last said so. Raft takes their transfers to be under way.
   std::map<uint64_t, uint64_t> waiting_ms_;

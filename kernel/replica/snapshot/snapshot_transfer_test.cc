@@ -84,9 +84,9 @@ class SnapshotTransfer : public testing::Test {
   TestMember leader_{1, SmallChunks()}, follower_{2};
   Applied applied_;
   int chunks_ = 0, begun_ = 0, ended_ = 0, refused_ = 0;
-  SnapshotSender sender_{&leader_.self, leader_.raft, &leader_.engine, &leader_.port, &leader_.state.members};
+  SnapshotSender sender_{&leader_.self, leader_.raft, &leader_.engine, &leader_.port, &leader_.state};
   SnapshotInstaller installer_{{&follower_.self, follower_.raft, &follower_.state, &follower_.engine,
-                                &follower_.log_lane, &follower_.port, &follower_.lanes, {}},
+                                &follower_.log_lane, &follower_.port, &follower_.lanes, {}, {}},
                                {[this] { ++begun_; }, [this](const Applied&) { ++ended_; }}};
 };
 
@@ -331,7 +331,7 @@ TEST_F(SnapshotTransfer, KeepsTheOldDataIfTheSnapshotHasAnotherDigest) {
 // LMDB grows its file for a value that needs adjacent pages.
 TEST(StagedSnapshot, ChunksFitIntoOnePageUnlessTheyAreOneItem) {
   std::string items;
-  StateDigest expected, digest;
+  StateDigest expected;
   for (const size_t bytes : {1000U, 1000U, 1000U, 1000U, 9000U, 10U, 3000U, 3000U}) {
     const std::string key = std::to_string(items.size()), value(bytes, 'v');
     items.push_back(static_cast<char>(kTableLeases));
@@ -339,21 +339,21 @@ TEST(StagedSnapshot, ChunksFitIntoOnePageUnlessTheyAreOneItem) {
     PutBytes(&items, value);
     expected.Add(kTableLeases, key, value);
   }
-  std::vector<SharedBytes> staged;
+  CutItems cut;
 
-  ASSERT_TRUE(CutChunk("CRC." + items, &staged, &digest));
+  ASSERT_TRUE(CutChunk(MakeChunk(items), 0, &cut));
 
   std::string joined;
   std::vector<size_t> kilobytes;
-  for (const SharedBytes& chunk : staged) {
+  for (const SharedBytes& chunk : cut.staged) {
     EXPECT_TRUE(IsChunkIntact(chunk.view()));
     joined += chunk.view().substr(kChunkCrcBytes);
     kilobytes.push_back(chunk.size() / 1000);
   }
   EXPECT_EQ(joined, items);
   EXPECT_EQ(kilobytes, (std::vector<size_t>{3, 1, 9, 3, 3}));
-  EXPECT_EQ(digest.value(), expected.value());
-  EXPECT_FALSE(CutChunk("CRC." + items + "x", &staged, &digest));
+  EXPECT_EQ(cut.digest.value(), expected.value());
+  EXPECT_FALSE(CutChunk(MakeChunk(items + "x"), 0, &cut));
 }
 
 TEST_F(SnapshotTransfer, AMemberWithDataStagesSmallerChunksThanItReceives) {

@@ -18,11 +18,19 @@ bool UnpackChunk(uint64_t number, const SharedBytes& chunk, StoreBatch* batch) {
   for (Reader reader(chunk.view().substr(kChunkCrcBytes)); !reader.empty();) {
     const std::optional<SnapshotItem> item = ReadSnapshotItem(&reader);
     if (!item.has_value()) return false;
-    batch->PutPart(item->table, item->key, chunk, item->value);
+    UnpackItem(*item, chunk, batch);
   }
   batch->Delete(kTableIndex, MakeStagedChunkKey(number));
   return true;
 }
+
+void PutItem(const SnapshotItem& item, std::string* items) {
+  items->push_back(static_cast<char>(item.table));
+  PutBytes(items, item.key);
+  PutBytes(items, item.value);
+}
+
+}  // namespace
 
 SharedBytes MakeChunk(std::string_view items) {
   std::string crc32c;
@@ -32,13 +40,19 @@ SharedBytes MakeChunk(std::string_view items) {
   return chunk;
 }
 
-}  // namespace
-
 std::optional<SnapshotItem> ReadSnapshotItem(Reader* reader) {
   const SnapshotItem item{reader->Byte(), reader->Bytes(), reader->Bytes()};
-  if (!reader->ok() || item.key.empty() || item.key.size() > 16 || RowOf(item.table) == nullptr)
-    return std::nullopt;
+  const bool is_known = item.table == kObsoleteRecordsTable ? item.value.size() % mvcc::kRevisionKeyBytes == 0
+                                                            : RowOf(item.table) != nullptr;
+  if (!reader->ok() || item.key.empty() || item.key.size() > 16 || !is_known) return std::nullopt;
   return item;
+}
+
+void UnpackItem(const SnapshotItem& item, const SharedBytes& chunk, StoreBatch* batch) {
+  if (item.table != kObsoleteRecordsTable) return batch->PutPart(item.table, item.key, chunk, item.value);
+  for (size_t at = 0; at < item.value.size(); at += mvcc::kRevisionKeyBytes) {
+    batch->Delete(kTableRevisions, item.value.substr(at, mvcc::kRevisionKeyBytes));
+  }
 }
 
 bool IsChunkIntact(std::string_view chunk) {
@@ -47,21 +61,47 @@ bool IsChunkIntact(std::string_view chunk) {
   return Reader(chunk).Fixed32() == kw_crc32c(0, items.data(), items.size());
 }
 
-bool CutChunk(std::string_view chunk, std::vector<SharedBytes>* staged, StateDigest* digest) {
+bool CutChunk(const SharedBytes& chunk, int64_t base_revision, CutItems* cut) {
+  const std::string_view bytes = chunk.view();
   size_t begin = kChunkCrcBytes, end = begin;  // The items of the next staged chunk.
-  for (Reader reader(chunk.substr(begin)); !reader.empty();) {
+  const auto stage = [&] {
+    if (end != begin) cut->staged.push_back(MakeChunk(bytes.substr(begin, end - begin)));
+    begin = end;
+  };
+  for (Reader reader(bytes.substr(begin)); !reader.empty();) {
     const std::optional<SnapshotItem> item = ReadSnapshotItem(&reader);
     if (!item.has_value()) return false;
-    AddStoredItem(item->table, item->key, item->value, digest);
-    const size_t item_end = chunk.size() - reader.remaining();
-    if (end != begin && kChunkCrcBytes + item_end - begin > kStagedChunkBytes) {
-      staged->push_back(MakeChunk(chunk.substr(begin, end - begin)));
-      begin = end;
-    }
+    if (item->table != kObsoleteRecordsTable) AddStoredItem(item->table, item->key, item->value, &cut->digest);
+    const size_t item_end = bytes.size() - reader.remaining();
+    const bool is_direct = base_revision != 0 && item->table == kTableRevisions;
+    if (is_direct || kChunkCrcBytes + item_end - begin > kStagedChunkBytes) stage();
     end = item_end;
+    if (!is_direct) continue;
+    // Any other record would overwrite data that must stay usable.
+    if (item->key.size() != mvcc::kRevisionKeyBytes || !IsRecordAbove(base_revision, item->key)) return false;
+    UnpackItem(*item, chunk, &cut->records);
+    begin = end;
   }
-  staged->push_back(MakeChunk(chunk.substr(begin)));
+  stage();
   return true;
+}
+
+std::vector<SharedBytes> MakeDeletingChunks(std::deque<mvcc::Revision> revisions) {
+  constexpr size_t kKeysPerItem = 320, kItemsPerChunk = 64;  // An item fits into one staged chunk.
+  std::ranges::sort(revisions);
+  std::vector<SharedBytes> chunks;
+  while (!revisions.empty()) {
+    std::string items;
+    for (size_t i = 0; i < kItemsPerChunk && !revisions.empty(); ++i) {
+      std::string keys(std::min(kKeysPerItem, revisions.size()) * mvcc::kRevisionKeyBytes, '\0');
+      for (size_t at = 0; at < keys.size(); at += mvcc::kRevisionKeyBytes, revisions.pop_front()) {
+        mvcc::EncodeRevisionKey(revisions.front(), &keys[at]);
+      }
+      PutItem({kObsoleteRecordsTable, "-", keys}, &items);
+    }
+    chunks.push_back(MakeChunk(items));
+  }
+  return chunks;
 }
 
 std::string MakeStagedChunkKey(uint64_t number) {
@@ -100,6 +140,22 @@ StagedChunks ReadStagedChunks(const StorePlugin& store, uint64_t from) {
     read.code = KW_DATA_LOSS;
     read.error = "chunk " + std::to_string(from) + " of the received snapshot is missing or damaged";
   }
+  return read;
+}
+
+StagedChunks ReadStoredRecords(const StorePlugin& store, mvcc::Revision* next) {
+  StagedChunks read;
+  std::string items, begin(mvcc::kRevisionKeyBytes, '\0');
+  mvcc::EncodeRevisionKey(*next, begin.data());
+  const auto visit = [&](std::string_view key, std::string_view value) {
+    PutItem({kTableRevisions, key, value}, &items);
+    if (key.size() != mvcc::kRevisionKeyBytes) return false;
+    *next = mvcc::DecodeRevisionKey(key);
+    ++next->sub;
+    return items.size() < kStagedBatchBytes;
+  };
+  ScanTable(store, kTableRevisions, &read.error, visit, &read.code, begin);
+  read.chunks.push_back(MakeChunk(items));
   return read;
 }
 

@@ -231,7 +231,9 @@ void Checkpointer::MaybeTruncateLog(uint64_t needed) {
   const uint64_t first = parts_.raft->first_index();
   uint64_t retained = parts_.raft->needed_index();
   if (needed != UINT64_MAX && (retained == 0 || needed < retained)) retained = std::max(needed, first);
-  first_kept = retention_.ChooseFirstKept(first_kept, retained);
+  // A snapshot that is under way needs the log that follows it, however long the transfer takes.
+  const uint64_t useful_bytes = needed == UINT64_MAX ? EstimateUsefulLogBytes(live_bytes_) : UINT64_MAX;
+  first_kept = retention_.ChooseFirstKept(first_kept, retained, useful_bytes);
   if (first_kept < first + (retention_.is_exhausted() ? 1 : config.steps.log_entries_per_truncation)) return;
   parts_.raft->TruncatePrefix(first_kept - 1);
   parts_.log->TruncatePrefix(first_kept);

@@ -82,6 +82,11 @@ class Checkpointer {
   bool IsCompactionStored() const {
     return stored_.compacted && stored_.compact_revision == parts_.state->mvcc->compact_revision();
   }
+  // Returns whether the engine has exactly the state of the applied index, with no compaction left to do.
+  bool IsAllStored() const {
+    return IsCompactionStored() && stored_.index == parts_.raft->applied_index() &&
+           stored_.digest == parts_.state->digest();
+  }
   // Returns whether the compaction must no longer yield to requests, because it is old or the quota is near.
   bool IsCompactionOverdue() const;
   // Runs a slice of the index's compaction if it is overdue or the budget allows it. Returns whether more is due.

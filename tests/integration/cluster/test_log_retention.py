@@ -1,8 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """The log is retained on disk for an absent member: docs/operate/catch-up.md."""
 
+import os
+import re
+import urllib.request
+
 import pytest
 
+from harness.client import rpc
 from harness.cluster import wait_until
 
 MIB = 1 << 20
@@ -12,6 +17,12 @@ SEGMENTS = ['segment_bytes = "4MiB"']
 def write_mib(node, count):
     for i in range(count):
         node.client.put(b"large%d" % (i % 10), bytes([i % 256]) * MIB)
+
+
+def count_sent_bytes(node):
+    with urllib.request.urlopen(f"{node.client_url}/metrics", timeout=10) as reply:
+        samples = re.findall(r"(?m)^etcd_network_peer_sent_bytes_total\S* (\S+)", reply.read().decode())
+    return sum(map(float, samples))
 
 
 def stop_a_follower(cluster):
@@ -25,20 +36,23 @@ def stop_a_follower(cluster):
 
 @pytest.mark.slow
 def test_member_catches_up_from_a_long_log_after_restarts_and_a_leader_change(make_cluster):
-    cluster = make_cluster(3, of="keyway", log_options=SEGMENTS, check="cheap")
+    budget = ['log_retention_bytes = "4GiB"']
+    cluster = make_cluster(
+        3, of="keyway", log_options=SEGMENTS, raft_options=budget, snapshot_entries=1, check="cheap"
+    )
     leader, absent, other = stop_a_follower(cluster)
-    write_mib(leader, 150)
+    write_mib(leader, 25)
     cluster.move_leader(other)
-    write_mib(other, 150)
+    write_mib(other, 25)
     for node in (leader, other):
-        wait_until("the retention", lambda node=node: node.metric("keyway_log_retained_bytes") > 280 * MIB)
+        wait_until("the retention", lambda node=node: node.metric("keyway_log_retained_bytes") > 45 * MIB)
         wait_until("the log's checkpoint", (node.data_dir / "log" / "CHECKPOINT").exists)
     for node in (leader, other):
         node.close()
 
     cluster.start()
 
-    assert absent.client.get(b"large9").kvs[0].value == bytes([149]) * MIB
+    assert absent.client.get(b"large9").kvs[0].value == bytes([19]) * MIB
     assert "snapshot_install_started" not in absent.log()
 
     def is_released():
@@ -66,4 +80,27 @@ def test_member_that_has_missed_more_than_the_budget_ends_the_retention(make_clu
 
     absent.start()
     wait_until("the snapshot", lambda: "applied snapshot" in absent.log())
+    cluster.hashes_agree()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["lmdb", "rocksdb"])
+def test_member_that_has_missed_much_receives_only_what_it_lacks(make_cluster, storage):
+    cluster = make_cluster(3, of="keyway", storage=storage, tls="0", log_options=SEGMENTS, check="cheap")
+    for i in range(40):
+        cluster.leader().client.put(b"old%d" % i, os.urandom(MIB))
+    leader, absent, other = stop_a_follower(cluster)
+    needed_index = leader.client.status().raftIndex + 1
+    leader.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"old7"))
+    write_mib(leader, 150)
+    leader.client.KV.Compact(rpc.CompactionRequest(revision=leader.client.revision(), physical=True))
+    wait_until("the truncation", lambda: leader.metric("keyway_log_first_index") > needed_index)
+    sent = count_sent_bytes(leader)
+
+    absent.start()
+
+    assert absent.client.get(b"large9").kvs[0].value == bytes([149]) * MIB
+    assert not absent.client.get(b"old7").kvs
+    assert 10 * MIB < count_sent_bytes(leader) - sent < 15 * MIB
+    assert "log_retention_exhausted" not in leader.log() + other.log()
     cluster.hashes_agree()

@@ -34,6 +34,8 @@ namespace keyway::mutant {
     "D5 #10219: an installed snapshot does not say that the log is old")                                     \
   X(kLogResetStays, "log-reset-stays", "D5: the mark that the log is old outlives a restart")                \
   X(kLaneGoesOn, "lane-goes-on", "D9: the engine is written on after a failure")                             \
+  X(kIncrementLeftBehind, "increment-left-behind",                                                           \
+    "D5: an incremental snapshot leaves the records that the leader has compacted")                          \
   X(kSnapshotTorn, "snapshot-torn",                                                                          \
     "D5 #13933: a snapshot names another applied point than that of its data")                               \
   X(kLogReleasedEarly, "log-released-early", "D5: the log is released before the engine is durable")         \
@@ -121,6 +123,7 @@ namespace keyway::mutant {
   X(kRetriedAfterSnapshot, "retried-after-snapshot", "R11: what a snapshot may hold is proposed again")      \
   X(kProgressAhead, "progress-ahead", "W1 #15220: progress is told ahead of events")                         \
   X(kHeaderAhead, "header-ahead", "W1: the header of events is ahead of events that are still to come")      \
+  X(kFollowerAhead, "follower-ahead", "W1: a watch that lags is notified of a new revision")                 \
   X(kReplayAfterSnapshot, "replay-after-snapshot", "W2 #15271: a snapshot makes watches go back in time")    \
   X(kSkipInSnapshot, "skip-in-snapshot", "W2: watches skip what came in a snapshot")                         \
   X(kSlowWatchLoses, "slow-watch-loses", "W3 #17529: a slow watch loses what it had no credit for")          \

@@ -18,6 +18,7 @@ keyway_test(NAME sim_test SLOW LABELS sim
     lost_connections_test.cc membership_test.cc old_copy_test.cc quota_test.cc read_replica_test.cc reads_test.cc settings_test.cc site_test.cc
     slowness_test.cc stranger_test.cc two_clusters_test.cc upgrade_test.cc users_test.cc round_trips_test.cc
     read_faults_test.cc catch_up_faults_test.cc shortcut_faults_test.cc closed_prefix_test.cc restore_test.cc
+    incremental_snapshot_test.cc
   LIBS keyway_sim)
 
 # A fixed set of seeds; some of them twice, for the same trace.

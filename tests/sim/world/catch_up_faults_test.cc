@@ -140,7 +140,8 @@ TEST(CatchUpFaults, TruncatedFramesChangeNoDataAndStopNoMember) {
 
   for (const FrameKind kind : {FrameKind::kHello, FrameKind::kRaft, FrameKind::kPropose,
                                FrameKind::kLeaseQuery, FrameKind::kLeaseAnswer, FrameKind::kSnapshotChunk,
-                               FrameKind::kSnapshotAck, FrameKind::kDigestReport}) {
+                               FrameKind::kSnapshotAck, FrameKind::kSnapshotBaseQuery, FrameKind::kSnapshotBase,
+                               FrameKind::kDigestReport}) {
     EXPECT_GT(counts[kind], 0) << static_cast<int>(kind);
   }
 }

@@ -37,6 +37,10 @@ class Install : public testing::Test {
       ASSERT_TRUE(
           script_->Put(leader, "k" + std::to_string(i % 20), std::string(50, 'v') + std::to_string(i)));
     }
+    // The snapshot has neither this key nor its tombstone.
+    ASSERT_TRUE(script_->Remove(leader, "a"));
+    ASSERT_TRUE(script_->Put(leader, "k1", "v"));
+    ASSERT_TRUE(script_->Compact(leader, script_->last_revision()));
     Pass(3 * kSecond);
     ASSERT_TRUE(script_->Put(leader, "k0", "v"));  // Nobody is there any more who would need the log.
     Pass(2 * kSecond);
@@ -77,6 +81,7 @@ class Install : public testing::Test {
       const auto found = script_->ReadAll(behind_);
       ASSERT_TRUE(found.has_value()) << what;
       EXPECT_EQ(script_->Missing(*found), "") << what;
+      EXPECT_FALSE(found->contains("a")) << what;
       if (start == 0) cluster_->StopMachine(behind_, 10 * kMillisecond);
       Pass(2 * kSecond);
     }
