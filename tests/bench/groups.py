@@ -8,6 +8,7 @@ import basic_loads
 from api_server import measure_api_server
 from cluster_loads import measure_latency, measure_slow_follower, measure_write_cost
 from gray_failures import measure_faults
+from interfaces import measure_interfaces
 from kubernetes_workload import Workload, measure_workload
 from light_traffic import VALUE_BYTES
 from operator_tasks import TASKS, measure_tasks
@@ -96,6 +97,7 @@ GROUPS = {
     ),
     "failover": Group(basic_loads.measure_failover, {"kills": 7}, {"kills": 2}),
     "faults": Group(measure_faults, {"percent": 100}, {"percent": 5}),
+    "interfaces": Group(measure_interfaces, {"keys": 1000}, {"keys": 20}, rounds=3, is_default=False),
     "memory": Group(
         measure_workload,
         {"nodes": 2000, "seconds": 300, "members": 3, "tls": 1},

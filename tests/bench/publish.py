@@ -37,6 +37,7 @@ BLOCKS: dict[str, dict[str, ListTables]] = {
         "faults": combine(tables.format_faults),
         "cluster": combine(tables.format_cluster),
         "quiet": combine(tables.format_quiet),
+        "interfaces": combine(tables.format_interfaces),
         "sustained": combine(tables.format_sustained),
         "operator": task_tables.list_operator_tables,
         "split": combine(tables.format_split),

@@ -5,6 +5,7 @@ import dataclasses
 import statistics
 from collections.abc import Iterable, Sequence
 
+import interfaces
 from api_server import ROUND_TRIPS_MS
 from gray_failures import FAULTS
 from quiet_cluster import LOADS
@@ -41,6 +42,7 @@ QUIET_COLUMNS = {
     "disk_mib": "Disk, MiB",
     "written_kb": "Written, kB/s",
 }
+INTERFACE_FIGURES = ("seconds", "cpu_s")
 HARMS = {
     "silent_watches": "watches",
     "lost_leases": "leases",
@@ -312,6 +314,23 @@ def format_quiet(results: Results) -> list[str]:
         rows.append(["", "etcd", *(format_median(etcd, figure) for figure in figures)])
         rows.append(["", "Ratio", *(format_ratio(keyway, etcd, figure) for figure in figures)])
     return format_table(["Load", "Server", *QUIET_COLUMNS.values()], rows, text_columns=2)
+
+
+def format_interfaces(results: Results) -> list[str]:
+    samples = results.select("interfaces")
+    if not samples:
+        return []
+    keyway, etcd = (results.select("interfaces", server) for server in ("keyway", "etcd"))
+    rows = []
+    for name, load in interfaces.LOADS.items():
+        for size, factor in interfaces.SIZES.items():
+            cells = [load.title.format(count=load.choose_count(samples[0].parameters["keys"] * factor))]
+            for figure in (f"{name}.{size}.{one}" for one in INTERFACE_FIGURES):
+                cells += [format_median(side, figure) for side in (keyway, etcd)]
+                cells.append(format_ratio(keyway, etcd, figure))
+            rows.append([*cells, format_count((keyway, etcd))])
+    header = ["Load", "Keyway, s", "etcd, s", "Ratio", "Keyway, CPU s", "etcd, CPU s", "CPU ratio", "Samples"]
+    return format_table(header, rows)
 
 
 def format_small_cluster(results: Results) -> list[str]:

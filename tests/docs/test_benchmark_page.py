@@ -17,6 +17,7 @@ sys.path.insert(0, str(paths.ROOT / "tests/bench"))
 import benchmark  # noqa: E402
 import chart  # noqa: E402
 import headlines  # noqa: E402
+import interfaces  # noqa: E402
 import publish  # noqa: E402
 import tables  # noqa: E402
 import task_tables  # noqa: E402
@@ -41,6 +42,12 @@ FIGURES = [
         for row in tables.REQUEST_ROWS + tables.CLUSTER_ROWS + tables.SPLIT_ROWS + tables.RECOVERY_ROWS
     ),
     *(f"{load}.{name}" for load in tables.LOADS for name in tables.QUIET_COLUMNS),
+    *(
+        f"{load}.{size}.{name}"
+        for load in interfaces.LOADS
+        for size in interfaces.SIZES
+        for name in tables.INTERFACE_FIGURES
+    ),
     *(f"{fault}.{name}" for fault in FAULTS for name in ("writes", "median_ms", "p99_ms")),
 ]
 NO_HARM = {f"{fault}.{name}": 0 for fault in FAULTS for name in ("failed", *tables.HARMS)}
@@ -104,6 +111,7 @@ def test_every_block_is_filled_and_names_the_setup(publish_samples, tmp_path):
     assert "| - |" not in sizing + page and SETUP.keyway in readme
     assert "| Keyway / etcd | 0.50 |" in page
     assert "| Three members, 30 ms round trip: mean put, ms | 777 | 1,550 | 0.50 | 1 |" in page
+    assert "| JSON: 10,000 puts | 777 | 1,550 | 0.50 | 777 | 1,550 | 0.50 | 1 |" in page
     assert "| 20,000 | 1 | RocksDB | 240 s, no TLS | 1,550 |" in sizing
     assert "| 2,000 | 3 | LMDB | 300 s, TLS | 777 |" in sizing
     assert publish.FAILOVER_CONDITION in readme and "777" not in readme

@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 
-from harness import peers, releases
+from harness import interface_load, peers, releases
 from harness.client_matrix import rows
 
 Provider = Callable[[], object]
@@ -18,7 +18,7 @@ CI_BUILDS: list[Provider] = [
     *(peers.etcd, peers.etcdctl, peers.etcdutl, peers.etcd_3_5, peers.etcd_3_5_16, peers.etcd_3_6),
     *(peers.etcdutl_3_6, peers.go_tour, peers.go_fault_load, peers.go_matrix, peers.differential),
     *(peers.old_go_client, peers.porcupine, peers.ldap_webhook, peers.kubernetes_storage_tests),
-    *(peers.informer, peers.go_reconnect, peers.chains),
+    *(peers.informer, peers.go_reconnect, peers.chains, interface_load.build),
 ]
 CI_DOWNLOADS: list[Provider] = [
     *(peers.etcd_3_4, peers.node, peers.openid_provider, peers.kubernetes, peers.minio, peers.helm),
