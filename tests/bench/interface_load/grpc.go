@@ -4,25 +4,16 @@ package main
 
 import (
 	"context"
-	"log"
 	"math"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-const (
-	fillWriters   = 100
-	resumeStreams = 10
-	eventsField   = 11 // The number of WatchResponse.events.
-)
+const fillWriters = 100
 
 var ctx = context.Background()
 
@@ -57,67 +48,5 @@ func logIn() {
 	for _, token := range tokens {
 		authorized := metadata.AppendToOutgoingContext(ctx, "token", token)
 		must(pb.NewKVClient(connections[0]).Range(authorized, &pb.RangeRequest{Key: keyOf(0)}))
-	}
-}
-
-func encodeWatch(folder string, startRevision int64) *pb.WatchRequest {
-	create := &pb.WatchCreateRequest{Key: []byte(folder), RangeEnd: rangeEndOf(folder), StartRevision: startRevision}
-	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}
-}
-
-func countEvents(response []byte) (events int) {
-	for len(response) > 0 {
-		field, _, length := protowire.ConsumeField(response)
-		check(protowire.ParseError(length))
-		if field == eventsField {
-			events++
-		}
-		response = response[length:]
-	}
-	return events
-}
-
-// receiveEvents returns the encoded responses that have the next `total` events.
-func receiveEvents(stream pb.Watch_WatchClient, total int) (responses [][]byte) {
-	for events := 0; events < total; {
-		var undecoded emptypb.Empty // It keeps every field as an unknown one.
-		check(stream.RecvMsg(&undecoded))
-		response := undecoded.ProtoReflect().GetUnknown()
-		responses = append(responses, response)
-		events += countEvents(response)
-	}
-	return responses
-}
-
-// resumeWatches times the watches from their creation until they have all past events of their folders.
-func resumeWatches() {
-	expected := generate(folders, func(folder int) recordSet { return selectRecords(folder, folders) })
-	streams := generate(resumeStreams, func(int) pb.Watch_WatchClient { return must(pb.NewWatchClient(dial(0)).Watch(ctx)) })
-	watchesPerStream := *clients / resumeStreams
-	responses := make([][][]byte, resumeStreams)
-	measure(func() {
-		distribute(resumeStreams, resumeStreams, func(_, number int) {
-			total := 0
-			for id := range watchesPerStream {
-				check(streams[number].Send(encodeWatch(folderOf(id), *revision)))
-				total += len(expected[id%folders])
-			}
-			responses[number] = receiveEvents(streams[number], total)
-		})
-	})
-	for _, received := range responses {
-		// A stream numbers its watches from 0.
-		events := make([][]*mvccpb.Event, watchesPerStream)
-		for _, encoded := range received {
-			var response pb.WatchResponse
-			check(proto.Unmarshal(encoded, &response))
-			if response.Canceled {
-				log.Fatalf("a watch was canceled: %v", &response)
-			}
-			events[response.WatchId] = append(events[response.WatchId], response.Events...)
-		}
-		for id := range events {
-			expected[id%folders].checkEvents(events[id])
-		}
 	}
 }
