@@ -254,8 +254,8 @@ void GatewayCall::OnLocalMessage(std::string_view message) {
 
 void GatewayCall::OnLocalPart(std::string_view part, size_t bytes_left) {
   if (maybe_transcoder_ == nullptr) {
-    maybe_transcoder_ =
-        std::make_shared<JsonTranscoder>(signature_.response_type, part.size() + bytes_left, kWholeJsonBytesMax);
+    maybe_transcoder_ = std::make_shared<JsonTranscoder>(Descriptors().FindMessageTypeByName(signature_.response_type),
+                                                         part.size() + bytes_left);
   }
   Translate(true, part);
 }

@@ -25,8 +25,7 @@ namespace {
 using google::protobuf::Descriptor;
 using google::protobuf::FieldDescriptor;
 
-// libprotobuf writes no JSON for more than 64 nested messages, and the response to a transaction has one level more
-// than the request. The request must be refused before the transaction is applied.
+// Each level copies the bytes of the levels within it, so the depth multiplies the work for a request.
 constexpr size_t kMessageDepthMax = 63;
 // The limit of Go's encoding/json, for the value of an unknown field.
 constexpr size_t kSkippedDepthMax = 10000;

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Converts a long protobuf message to JSON while its bytes arrive, so that neither form is ever in memory as a whole.
-// The result equals that of MessageToJson(), which converts each run of complete fields.
+// Converts a protobuf message to JSON while its bytes arrive, so that neither form has to be in memory as a whole.
+//
+// It follows the descriptors in one pass over the wire format. libprotobuf's converter takes no input in parts, and
+// copies the description of every type for each message, which takes far longer than the request itself.
 #pragma once
 
 #include <cstddef>
@@ -18,11 +20,12 @@ class FieldDescriptor;
 
 namespace keyway::api_etcd {
 
-// One thread at a time may use it. The elements of a repeated field must be adjacent, as this plugin encodes them.
+// One thread at a time may use it. The elements of a repeated field must be adjacent, and any other field must occur at
+// most once, as this plugin encodes them.
 class JsonTranscoder {
  public:
-  // `type` names a message in Descriptors(). Nested messages of up to `whole_bytes_max` are converted in one piece.
-  JsonTranscoder(const std::string& type, size_t message_bytes, size_t whole_bytes_max);
+  // `type` is a message in Descriptors().
+  JsonTranscoder(const google::protobuf::Descriptor* type, size_t message_bytes);
 
   // Takes the next bytes of the message, and appends the JSON that they complete. Fails if the message is malformed.
   Status Add(std::string_view bytes, std::string* json);
@@ -41,16 +44,13 @@ class JsonTranscoder {
     bool has_field = false;
   };
 
-  // Converts the beginning of `input`, which lies within the innermost open message. Sets `used_bytes` to 0 if more
-  // bytes are needed.
-  Status ConvertNext(std::string_view input, size_t* used_bytes, std::string* json);
-  // Converts `run`, which consists of complete occurrences of `field`.
-  Status ConvertRun(const google::protobuf::FieldDescriptor& field, std::string_view run, std::string* json);
+  // Converts the next field of the innermost open message, or opens it if it is a message. Returns the bytes used, which
+  // are 0 if `input` has too few or the field is malformed.
+  size_t ConvertNext(std::string_view input, std::string* json);
   // Writes the punctuation and the name that precede the next value of `field`.
   void BeginValue(const google::protobuf::FieldDescriptor& field, std::string* json);
   void CloseList(std::string* json);
 
-  const size_t whole_bytes_max_;
   std::vector<OpenMessage> open_messages_;  // The innermost one is last.
   std::string buffer_;
   bool has_begun_ = false;
