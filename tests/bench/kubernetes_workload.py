@@ -56,6 +56,7 @@ class Workload:
     history_bytes: int = (
         0  # Older pod versions in the fill. They last until the driver compacts or allows it.
     )
+    old_api_servers: int = 0  # So many of the API servers act like Kubernetes 1.36, and the others like 1.38.
 
     @classmethod
     def for_nodes(cls, nodes: int, duration_s: float) -> Self:
@@ -121,6 +122,7 @@ class Workload:
             "events": self.events,
             "history-bytes": self.history_bytes,
             "api-servers": self.api_servers,
+            "old-api-servers": self.old_api_servers,
             "pod-rate": self.pod_rate,
             "object-bytes": self.object_bytes,
             "event-ttl": self.event_ttl_s,

@@ -11,16 +11,16 @@ namespace keyway::kubeload {
 
 ApiServer::ApiServer(Model* model, size_t index)
     : model_(model), event_channel_(model->client.AddChannel(index)) {
-  const ListMethod method = index % 2 == 0 ? ListMethod::kRange : ListMethod::kRangeStream;
+  const Release release = index < model->shape.old_api_servers ? Release::k136 : Release::k138;
   for (const Kind kind : kWatchedKinds) {
     watchers_.emplace_back(
-        model, Resource{model->client.AddChannel(index), method, std::string(PrefixOf(kind)), kind});
+        model, Resource{model->client.AddChannel(index), release, std::string(PrefixOf(kind)), kind});
   }
   while (watchers_.size() < kCachedTypes) {
     std::string prefix = "/registry/quiet-";
     prefix.append(std::to_string(watchers_.size())).append("/");
     watchers_.emplace_back(
-        model, Resource{model->client.AddChannel(index), method, std::move(prefix), std::nullopt});
+        model, Resource{model->client.AddChannel(index), release, std::move(prefix), std::nullopt});
   }
 }
 

@@ -17,8 +17,7 @@ class ApiServer {
  public:
   static constexpr size_t kCachedTypes = 59;
 
-  // The index selects the endpoint and the version. As during an upgrade, the versions are mixed: an API server with an
-  // even index is older than Kubernetes 1.37.
+  // The index selects the endpoint and the release. The old API servers have the lowest indexes.
   ApiServer(Model* model, size_t index);
 
   // Replaces all connections, and lists and watches every cached type. Writes and reads use an old connection until

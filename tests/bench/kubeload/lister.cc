@@ -39,6 +39,7 @@ void Lister::Cancel() {
 void Lister::RequestFirstPage(int64_t revision) {
   listing_.revision = revision;
   listing_.mod_revisions.assign(resource_->kind ? model_->states[*resource_->kind].size() : 0, 0);
+  listing_.versions.assign(listing_.mod_revisions.size(), 0);
   last_key_ = resource_->prefix;
   remaining_.reset();
   RequestPage();
@@ -49,8 +50,7 @@ void Lister::RequestPage() {
   PutInteger(&request, 3, kPageKeys);
   PutInteger(&request, 4, listing_.revision);
   page_ = {};
-  const bool is_unary = resource_->list_method == ListMethod::kRange;
-  rpc_ = model_->client.Start(resource_->channel, is_unary ? kRangePath : kRangeStreamPath, request, false);
+  rpc_ = model_->client.Start(resource_->channel, is_unary() ? kRangePath : kRangeStreamPath, request, false);
   rpc_->on_bytes = [this](std::string* bytes) { ReadFields(bytes); };
   rpc_->on_close = [this](Client::Rpc* closed) { FinishPage(*closed); };
 }
@@ -68,7 +68,7 @@ size_t Lister::ReadItem(std::string_view bytes) {
   if (page_.message_left == 0) {
     if (bytes.size() < kGrpcPrefixBytes) return 0;
     page_.message_left = DecodeMessageSize(bytes);
-    if (resource_->list_method == ListMethod::kRange) page_.response_left = page_.message_left;
+    if (is_unary()) page_.response_left = page_.message_left;
     return kGrpcPrefixBytes;
   }
   bytes = bytes.substr(0, page_.response_left == 0 ? page_.message_left : page_.response_left);
@@ -106,6 +106,7 @@ void Lister::CheckRecord(const KeyValue& record) {
     return model_->client.Fail(Outcome::kWrongResult, "a list returned a wrong record after " + last_key_);
   }
   listing_.mod_revisions[*number] = record.mod_revision;
+  listing_.versions[*number] = static_cast<uint32_t>(record.version);
   last_key_ = record.key;
   page_.newest_record = std::max(page_.newest_record, record.mod_revision);
   ++page_.keys;
@@ -136,8 +137,7 @@ void Lister::FinishPage(const Client::Rpc& rpc) {
   }
   remaining_ = page_.count - page_.keys;
   if (page_.has_more) return RequestPage();
-  ++(resource_->list_method == ListMethod::kRange ? model_->measured.range_lists
-                                                  : model_->measured.stream_lists);
+  ++(is_unary() ? model_->measured.range_lists : model_->measured.stream_lists);
   std::exchange(on_listed_, nullptr)(std::exchange(listing_, {}));
 }
 

@@ -17,13 +17,16 @@
 
 namespace keyway::kubeload {
 
-// API servers before Kubernetes 1.37 list with Range, and later ones with RangeStream.
-enum class ListMethod : uint8_t { kRange, kRangeStream };
+// The Kubernetes release of an API server, with its default feature gates.
+enum class Release : uint8_t {
+  k136,  // It lists with Range, watches with prev_kv, and reads single objects from the store.
+  k138,  // It lists with RangeStream, watches without prev_kv, and reads single objects from its watch cache.
+};
 
 // One API server's access to one resource type.
 struct Resource {
   Channel channel;
-  ListMethod list_method;
+  Release release;
   std::string prefix;
   std::optional<Kind> kind;  // A type without a kind has no objects.
 };
@@ -32,6 +35,7 @@ struct Resource {
 struct Listing {
   int64_t revision = 0;
   std::vector<int64_t> mod_revisions;  // By object number. An absent object has 0.
+  std::vector<uint32_t> versions;      // Likewise.
 };
 
 class Lister {
@@ -58,6 +62,7 @@ class Lister {
     int64_t header_revision = 0, newest_record = 0;
   };
 
+  bool is_unary() const { return resource_->release == Release::k136; }
   void RequestFirstPage(int64_t revision);
   void RequestPage();
   void ReadFields(std::string* bytes);

@@ -56,6 +56,8 @@ void AddShapeOptions(CLI::App* app, Shape* shape) {
       "--history-bytes", shape->history_bytes,
       "Bytes of older pod versions at the start. Unless it is 0, compactions wait for the command 'compact'");
   app->add_option("--api-servers", shape->api_servers, "Number of API servers")->check(CLI::Range(1, 100));
+  app->add_option("--old-api-servers", shape->old_api_servers,
+                  "Number of those that act like Kubernetes 1.36 instead of 1.38");
   app->add_option("--pod-rate", shape->pod_lives_per_second, "Pods created and deleted per second")
       ->check(CLI::PositiveNumber);
   app->add_option("--object-bytes", shape->object_bytes, "Size of a node or pod")
@@ -86,6 +88,10 @@ int RunWorkload(int argc, char** argv) {
   if (shape.duration_s > 0 &&
       (shape.nodes == 0 || static_cast<double>(shape.pods) < 2 * shape.pod_lives_per_second)) {
     fprintf(stderr, "traffic needs at least one node, and at least twice as many --pods as --pod-rate\n");
+    return 2;
+  }
+  if (shape.old_api_servers > shape.api_servers) {
+    fprintf(stderr, "--old-api-servers cannot exceed --api-servers\n");
     return 2;
   }
   if (shape.history_bytes > 0 && shape.pods == 0) {

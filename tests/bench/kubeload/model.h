@@ -22,7 +22,7 @@ inline constexpr double kOvertimeSeconds = 32;
 struct ObjectState {
   // After a delete, this is the revision of the delete, or 0 if its response was lost.
   int64_t mod_revision = 0;
-  int64_t version = 0;
+  int64_t version = 0;  // A delete does not change it.
   uint64_t delete_planned_ns = 0;
   bool is_being_written = false;
 };

@@ -23,6 +23,7 @@ struct Shape {
   uint64_t events = 0;         // Stored before the traffic starts.
   uint64_t history_bytes = 0;  // Of older pod versions, stored before the traffic starts.
   uint32_t api_servers = 3;
+  uint32_t old_api_servers = 0;  // So many of the API servers run Kubernetes 1.36.
   double pod_lives_per_second = 1;
   uint32_t object_bytes = 10'000;  // Of a node or a pod.
   uint32_t event_bytes = 700;

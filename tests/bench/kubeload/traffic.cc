@@ -19,7 +19,6 @@ constexpr double kNodeIntervalSeconds = 300;
 constexpr double kPodStepSeconds = 0.2;
 constexpr double kListIntervalSeconds = 375;
 constexpr double kCountIntervalSeconds = 60;
-constexpr double kProgressIntervalSeconds = 0.1;
 constexpr double kConsistentReadsPerNode = 0.002;  // Per second.
 constexpr double kTypeReadIntervalSeconds = 90;
 constexpr double kDrainSeconds = 120;
@@ -27,6 +26,7 @@ constexpr double kStartSecondsMax = 3600;
 constexpr int kPodUpdates = 4;
 constexpr int kPodReads = 3;
 constexpr int kPodEvents = 5;
+constexpr uint64_t kTimerIntervalNs = 1'000'000;
 constexpr uint64_t kCommandIntervalNs = 10'000'000;
 constexpr size_t kOpenCallsMax = 50'000;
 
@@ -80,7 +80,7 @@ void Traffic::PlanNodes() {
                           // Nodes report in a fixed order that differs from the order of their keys.
                           constexpr uint64_t kLargePrime = 2'147'483'647;
                           const uint64_t node = index % nodes * kLargePrime % nodes;
-                          writer_.Write({PickServer(node).channel(kind), kind, node, planned_ns});
+                          writer_.Write({&PickServer(node).watchers()[kind], kind, node, planned_ns});
                         }});
   }
 }
@@ -93,7 +93,7 @@ void Traffic::PlanPods() {
   const auto plan_write = [&](int step, uint64_t first_pod, Action action, bool is_update) {
     tickers_.push_back({step * kPodStepSeconds, interval_s, [=, this](uint64_t life, uint64_t planned_ns) {
                           const bool is_stale = is_update && MixBits(life * 8 + step) % 100 == 0;
-                          writer_.Write({PickServer(life + step).channel(kPod), kPod, first_pod + life,
+                          writer_.Write({&PickServer(life + step).watchers()[kPod], kPod, first_pod + life,
                                          planned_ns, is_stale ? Action::kStalePut : action});
                         }});
   };
@@ -113,10 +113,7 @@ void Traffic::PlanPods() {
                       [this](uint64_t index, uint64_t) { PickServer(index).GrantEventLease(); }});
   tickers_.push_back({kPodStepSeconds, interval_s / kPodReads, [this](uint64_t index, uint64_t planned_ns) {
                         const Key key = model_->objects.MakeKey(kPod, model_->shape.pods + index / kPodReads);
-                        model_->client.Call(PickServer(index).channel(kPod), kRangePath,
-                                            EncodeRange(key.view()), [this, planned_ns](std::string_view) {
-                                              model_->measured.read.Add(MicrosecondsSince(planned_ns));
-                                            });
+                        PickServer(index).watchers()[kPod].GetObject(key, planned_ns);
                       }});
 }
 
@@ -150,11 +147,6 @@ void Traffic::PlanReads() {
                       [this, servers](uint64_t index, uint64_t planned_ns) {
                         const size_t type = index / servers % ApiServer::kCachedTypes;
                         PickServer(index).watchers()[type].ReadConsistently(planned_ns);
-                      }});
-  tickers_.push_back({0, kProgressIntervalSeconds / shape.api_servers, [this](uint64_t index, uint64_t) {
-                        for (Watcher& watcher : PickServer(index).watchers()) {
-                          if (watcher.has_waiting_reads()) watcher.RequestProgress();
-                        }
                       }});
 }
 
@@ -200,7 +192,16 @@ void Traffic::ObeyCommand(double now_s) {
   }
 }
 
+void Traffic::RunCacheTimers(uint64_t now_ns) {
+  if (now_ns < next_timers_ns_) return;
+  next_timers_ns_ = now_ns + kTimerIntervalNs;
+  for (ApiServer& server : servers_) {
+    for (Watcher& watcher : server.watchers()) watcher.RunTimers(now_ns);
+  }
+}
+
 void Traffic::FollowProgress(uint64_t now_ns) {
+  RunCacheTimers(now_ns);
   if (now_ns < next_command_ns_) return;
   next_command_ns_ = now_ns + kCommandIntervalNs;
   ReportStart();
@@ -261,13 +262,9 @@ void Traffic::CheckCaches() {
   for (ApiServer& server : servers_) {
     for (const Kind kind : kWatchedKinds) {
       Watcher& watcher = server.watchers()[kind];
-      uint64_t next_request_ns = 0;
       // A cache that has reached the last acknowledged revision must have every acknowledged change.
       const bool is_current = model_->client.PollUntil("the last watch events", kDrainSeconds, [&] {
-        if (NowNs() >= next_request_ns) {
-          next_request_ns = NowNs() + static_cast<uint64_t>(kProgressIntervalSeconds * 1e9);
-          watcher.RequestProgress();
-        }
+        watcher.RequestProgress(NowNs());
         return watcher.is_watching() && watcher.revision() >= model_->revision;
       });
       const uint64_t differences = is_current ? watcher.CountDifferences() : 0;

@@ -46,6 +46,7 @@ class Traffic {
   void PlanCompactions();
   void SendDue(double until_s);
   void ObeyCommand(double now_s);
+  void RunCacheTimers(uint64_t now_ns);
   void FollowProgress(uint64_t now_ns);
   void SendTraffic();
   void CheckCaches();
@@ -56,6 +57,7 @@ class Traffic {
   std::vector<Ticker> tickers_;
   std::optional<uint64_t> servers_starting_since_ns_;
   uint64_t start_ns_ = 0;  // Of the traffic. It is 0 during the first start of the API servers.
+  uint64_t next_timers_ns_ = 0;
   uint64_t next_command_ns_ = 0;
   uint64_t reported_failures_ = 0;
   double duration_s_;

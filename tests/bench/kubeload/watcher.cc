@@ -2,6 +2,7 @@
 #include "watcher.h"
 
 #include <algorithm>
+#include <limits>
 #include <optional>
 #include <utility>
 
@@ -11,12 +12,15 @@ namespace keyway::kubeload {
 namespace {
 
 constexpr std::string_view kWatchPath = "/etcdserverpb.Watch/Watch";
+constexpr uint64_t kProgressIntervalNs = 100'000'000;  // Kubernetes calls it progressRequestPeriod.
+constexpr uint64_t kWaitNsMax = 3'000'000'000;         // Kubernetes calls it blockTimeout.
+constexpr uint64_t kNever = std::numeric_limits<uint64_t>::max();
 
-std::string EncodeWatch(std::string_view prefix, int64_t start_revision) {
-  std::string create = EncodeRange(prefix, PrefixEnd(prefix));
+std::string EncodeWatch(const Resource& resource, int64_t start_revision) {
+  std::string create = EncodeRange(resource.prefix, PrefixEnd(resource.prefix));
   PutInteger(&create, 3, start_revision);
-  PutInteger(&create, 4, 1);  // progress_notify
-  PutInteger(&create, 6, 1);  // prev_kv
+  PutInteger(&create, 4, 1);                                         // progress_notify
+  if (resource.release == Release::k136) PutInteger(&create, 6, 1);  // prev_kv
   return EncodeField(1, create);
 }
 
@@ -26,19 +30,19 @@ void Watcher::Start() {
   CancelCacheCheck();
   if (stream_ != nullptr) model_->client.Cancel(std::exchange(stream_, nullptr));
   is_listed_ = is_watching_ = false;
-  reads_.clear();
+  ReleaseWaiters(kNever);
   lister_.Start(0, [this, acknowledged = model_->revision](Listing listing) {
     if (listing.revision < acknowledged) model_->client.Fail(Outcome::kWrongResult, "a list was stale");
     is_listed_ = true;
     revision_ = listed_revision_ = listing.revision;
     mod_revisions_ = std::move(listing.mod_revisions);
+    versions_ = std::move(listing.versions);
     OpenWatch();
   });
 }
 
 void Watcher::OpenWatch() {
-  stream_ =
-      model_->client.Start(resource_.channel, kWatchPath, EncodeWatch(resource_.prefix, revision_ + 1), true);
+  stream_ = model_->client.Start(resource_.channel, kWatchPath, EncodeWatch(resource_, revision_ + 1), true);
   stream_->on_bytes = [this](std::string* bytes) { ReadMessages(bytes); };
   stream_->on_close = [this](Client::Rpc*) {
     stream_ = nullptr;
@@ -49,21 +53,68 @@ void Watcher::OpenWatch() {
   };
 }
 
-void Watcher::ReadConsistently(uint64_t planned_ns) {
-  if (!is_listed_) return;  // An API server rejects these reads while its cache starts.
+void Watcher::ProbeRevision(std::function<void(int64_t revision)> on_revision) {
   const std::string_view absent_key =
       std::string_view(resource_.prefix).substr(0, resource_.prefix.size() - 1);
-  model_->client.Call(resource_.channel, kRangePath, EncodeRange(absent_key),
-                      [this, planned_ns, acknowledged = model_->revision](std::string_view reply) {
-                        if (ReplyRevision(reply) < acknowledged)
-                          model_->client.Fail(Outcome::kWrongResult, "a linearizable read was stale");
-                        reads_.push_back({ReplyRevision(reply), planned_ns});
-                        FinishReads();
-                      });
+  model_->client.Call(
+      resource_.channel, kRangePath, EncodeRange(absent_key),
+      [this, on_revision = std::move(on_revision), acknowledged = model_->revision](std::string_view reply) {
+        if (ReplyRevision(reply) < acknowledged)
+          model_->client.Fail(Outcome::kWrongResult, "a linearizable read was stale");
+        on_revision(ReplyRevision(reply));
+      });
 }
 
-void Watcher::RequestProgress() {
-  if (is_watching_) model_->client.Send(stream_, EncodeField(3, ""));
+// The wait has no limit. An API server would list from the store after 3 s, which would let a slow server raise its load.
+void Watcher::ReadConsistently(uint64_t planned_ns) {
+  if (!is_listed_) return;  // An API server rejects these reads while its cache starts.
+  ProbeRevision([this, planned_ns](int64_t revision) {
+    AddWaiter({revision, kNever, [this, planned_ns](bool is_fresh) {
+                 if (is_fresh) model_->measured.consistent_read.Add(MicrosecondsSince(planned_ns));
+               }});
+  });
+}
+
+void Watcher::GetObject(const Key& key, uint64_t planned_ns) {
+  const auto finish = [this, key, planned_ns](bool is_cached) {
+    if (is_cached) return model_->measured.read.Add(MicrosecondsSince(planned_ns));
+    model_->client.Call(
+        resource_.channel, kRangePath, EncodeRange(key.view()),
+        [this, planned_ns](std::string_view) { model_->measured.read.Add(MicrosecondsSince(planned_ns)); });
+  };
+  if (resource_.release == Release::k136 || !is_listed_) return finish(false);
+  ProbeRevision([this, finish](int64_t revision) { AwaitRevision(revision, finish); });
+}
+
+void Watcher::AwaitRevision(int64_t revision, OnWaited on_waited) {
+  AddWaiter({revision, NowNs() + kWaitNsMax, std::move(on_waited)});
+}
+
+void Watcher::AddWaiter(Waiter waiter) {
+  if (!is_listed_ || waiter.revision <= revision_) return waiter.on_waited(is_listed_);
+  waiters_.push_back(std::move(waiter));
+  RequestProgress(NowNs());
+}
+
+void Watcher::ReleaseWaiters(uint64_t now_ns) {
+  const auto released = std::ranges::partition(waiters_, [&](const Waiter& waiter) {
+    return waiter.revision > revision_ && waiter.deadline_ns > now_ns;
+  });
+  // The callbacks only send requests, so they cannot add a waiter meanwhile.
+  for (const Waiter& waiter : released) waiter.on_waited(waiter.revision <= revision_);
+  waiters_.erase(released.begin(), released.end());
+}
+
+void Watcher::RunTimers(uint64_t now_ns) {
+  if (waiters_.empty()) return;
+  ReleaseWaiters(now_ns);
+  if (!waiters_.empty()) RequestProgress(now_ns);
+}
+
+void Watcher::RequestProgress(uint64_t now_ns) {
+  if (!is_watching_ || now_ns < next_progress_ns_) return;
+  next_progress_ns_ = now_ns + kProgressIntervalNs;
+  model_->client.Send(stream_, EncodeField(3, ""));
 }
 
 void Watcher::StartCacheCheck(uint64_t planned_ns) {
@@ -85,7 +136,7 @@ void Watcher::CancelCacheCheck() {
   lister_.Cancel();
 }
 
-// Each event names its predecessor, so an object whose last change is right has had all of its events.
+// The versions of the events have no gap, so an object whose last change is right has had all of its events.
 uint64_t Watcher::CountDifferences() const {
   if (!resource_.kind) return 0;
   const std::vector<ObjectState>& states = model_->states[*resource_.kind];
@@ -102,14 +153,6 @@ uint64_t Watcher::CountDifferences() const {
     if (!is_same) ++differences;
   }
   return differences;
-}
-
-void Watcher::FinishReads() {
-  std::erase_if(reads_, [&](const WaitingRead& read) {
-    if (read.revision > revision_) return false;
-    model_->measured.consistent_read.Add(MicrosecondsSince(read.planned_ns));
-    return true;
-  });
 }
 
 void Watcher::ReadMessages(std::string* bytes) {
@@ -143,7 +186,7 @@ void Watcher::HandleResponse(std::string_view message) {
     }
   }
   if (is_progress) revision_ = std::max(revision_, ReplyRevision(message));
-  FinishReads();
+  if (!waiters_.empty()) ReleaseWaiters(NowNs());
 }
 
 // An API server lists again after such an event. The event is right only if a compaction has removed the previous value.
@@ -156,6 +199,16 @@ void Watcher::HandleMissingPrevious(const KeyValue& record) {
   });
   model_->client.CountFailure(reason);
   Start();
+}
+
+std::string_view Watcher::CheckPrevious(Kind kind, uint64_t number, const KeyValue& previous) const {
+  if (resource_.release == Release::k138) return previous.mod_revision == 0 ? "" : "an unrequested prev_kv";
+  if (previous.mod_revision != std::max<int64_t>(mod_revisions_[number], 0))
+    return "a prev_kv that shows a lost event";
+  if (previous.mod_revision == 0 ||
+      model_->objects.CheckValue(kind, number, previous.version, previous.value))
+    return {};
+  return "a wrong previous value";
 }
 
 std::string_view Watcher::CheckEvent(std::string_view event) {
@@ -172,22 +225,23 @@ std::string_view Watcher::CheckEvent(std::string_view event) {
   const std::optional<uint64_t> number = objects.ParseKey(kind, record.key);
   if (!number || *number >= mod_revisions_.size()) return "a key that was never written";
   if (record.mod_revision <= revision_) return "a repeated or reordered event";
-  if (previous.mod_revision == 0 && mod_revisions_[*number] > 0) {
+  if (resource_.release == Release::k136 && previous.mod_revision == 0 && mod_revisions_[*number] > 0) {
     HandleMissingPrevious(record);
     return {};
   }
-  if (previous.mod_revision != std::max<int64_t>(mod_revisions_[*number], 0))
-    return "a prev_kv that shows a lost event";
-  if (previous.mod_revision != 0 && !objects.CheckValue(kind, *number, previous.version, previous.value)) {
-    return "a wrong previous value";
-  }
+  if (const std::string_view fault = CheckPrevious(kind, *number, previous); !fault.empty()) return fault;
+  const ObjectState& state = model_->states[kind][*number];
+  if (is_delete && state.delete_planned_ns == 0) return "an unexpected change";
+  // A delete has no version, but the writer sends it only after the object's last put was acknowledged.
+  if (versions_[*number] != (is_delete ? state.version : record.version - 1))
+    return "a version that shows a lost event";
   const std::optional<uint64_t> planned_ns =
-      is_delete ? model_->states[kind][*number].delete_planned_ns
-                : objects.CheckValue(kind, *number, previous.version + 1, record.value);
+      is_delete ? state.delete_planned_ns : objects.CheckValue(kind, *number, record.version, record.value);
   if (!planned_ns) return "a wrong value";
   if (*planned_ns == 0) return "an unexpected change";
   revision_ = record.mod_revision;
   mod_revisions_[*number] = is_delete ? -revision_ : revision_;
+  versions_[*number] = is_delete ? 0 : static_cast<uint32_t>(record.version);
   const uint64_t lag_us = MicrosecondsSince(*planned_ns);
   model_->measured.watch_lag.Add(lag_us);
   model_->timeline.NoteWatchLag(lag_us);

@@ -38,10 +38,13 @@ void Writer::Send(Change* change) {
       objects.AppendValue(&txn_, change->kind, change->number, state.version + 1, change->planned_ns);
     });
   }
-  // Only the first attempt of a create does not read the key if its comparison fails.
-  if (expected != 0 || change->is_repeated) AppendKeyOp(&txn_, kTxnFailure, kRangeOp, key.view());
+  // After a failed comparison, Kubernetes 1.36 reads the key in the transaction, and 1.38 reads it from the watch cache.
+  // A repeated change needs the key to learn whether an earlier attempt was applied.
+  const Resource& resource = change->cache->resource();
+  if ((resource.release == Release::k136 && expected != 0) || change->is_repeated)
+    AppendKeyOp(&txn_, kTxnFailure, kRangeOp, key.view());
   Client::Rpc* const rpc = model_->client.Call(
-      change->channel, kTxnPath, txn_, [this, change](std::string_view reply) { Finish(change, reply); });
+      resource.channel, kTxnPath, txn_, [this, change](std::string_view reply) { Finish(change, reply); });
   rpc->on_close = [this, change](Client::Rpc*) {
     change->is_repeated = true;
     model_->client.RetryLater([this, change] { Send(change); });
@@ -68,11 +71,12 @@ void Writer::Finish(Change* change, std::string_view reply) {
   if (change->action == Action::kStalePut) {
     change->action = Action::kPut;
     change->is_repeated = false;
-    return Send(change);
+    if (change->cache->resource().release == Release::k136) return Send(change);
+    return change->cache->AwaitRevision(ReplyRevision(reply), [this, change](bool) { Send(change); });
   }
   ObjectState& state = model_->states[change->kind][change->number];
   state.mod_revision = has_succeeded ? ReplyRevision(reply) : found.mod_revision;
-  ++state.version;
+  if (change->action != Action::kDelete) ++state.version;
   RecordWrite(change->planned_ns, reply);
   if (const auto next = waiting_.lower_bound(&state); next != waiting_.end() && next->first == &state) {
     *change = next->second;

@@ -12,6 +12,7 @@
 
 #include "messages.h"
 #include "model.h"
+#include "watcher.h"
 
 namespace keyway::kubeload {
 
@@ -19,7 +20,7 @@ class Writer {
  public:
   enum class Action : uint8_t { kPut, kStalePut, kDelete };
   struct Change {
-    Channel channel;
+    Watcher* cache;  // The cache of this kind in the API server that writes.
     Kind kind;
     uint64_t number;
     uint64_t planned_ns;

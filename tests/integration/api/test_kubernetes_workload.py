@@ -29,6 +29,7 @@ SMALL = workloads.Workload(
     object_bytes=2000,
     compaction_interval_s=1,
     duration_s=3.5,
+    old_api_servers=1,
 )
 NODE_KEY = b"/registry/minions/node-0001999"
 
@@ -50,9 +51,9 @@ def test_every_watcher_receives_every_change(make_cluster, stopwatch):
     stopwatch.check(figures["watch_events"] > 3000 and figures["lists"] == 3, figures)
     assert all(figures[name] > 0 for name in ("cores", "heap_mib", "disk_mib", "peer_mb_per_second"))
     assert figures["start_s"] > 0 and figures["failed_requests"] == 0
-    # Two API servers list their 59 types with Range at each start, and one with RangeStream.
+    # The old API server lists its 59 types with Range at each start, and the two others with RangeStream.
     starts = 2 if "restart_s" in figures else 1
-    assert figures["range_lists"] >= starts * 2 * 59 and figures["stream_lists"] >= starts * 59
+    assert figures["range_lists"] >= starts * 59 and figures["stream_lists"] >= starts * 2 * 59
     stopwatch.check(starts == 2 and figures["consistent_reads"] > 14 and figures["compactions"] > 0, figures)
     # An unfinished list prolongs the traffic.
     assert timeline.seconds >= 4 and timeline.find_window_p99_ms() > 0
