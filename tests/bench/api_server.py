@@ -23,25 +23,39 @@ HEADERS = {"Authorization": "Bearer secret", "Content-Type": "application/json"}
 DATA = {"value": "v" * 1000}
 
 
-def time_request(api: http.client.HTTPConnection, method: str, path: str, body: str | None = None) -> float:
-    """Returns milliseconds. Raises RuntimeError unless the response is the ConfigMap."""
+def time_request(
+    api: http.client.HTTPConnection, method: str, path: str, body: str | None = None
+) -> tuple[float, str]:
+    """Returns the milliseconds and the response's text. Raises RuntimeError if the request fails."""
     start = time.monotonic()
     api.request(method, path, body, HEADERS)
     response = api.getresponse()
     text = response.read().decode()
     elapsed_ms = 1000 * (time.monotonic() - start)
-    if response.status >= 300 or json.loads(text).get("data") != DATA:
+    if response.status >= 300:
         raise RuntimeError(f"{method} {path} returned status {response.status}: {text}")
+    return elapsed_ms, text
+
+
+def time_object(api: http.client.HTTPConnection, method: str, path: str, body: str | None = None) -> float:
+    """Returns milliseconds. Raises RuntimeError unless the response is the ConfigMap."""
+    elapsed_ms, text = time_request(api, method, path, body)
+    if json.loads(text).get("data") != DATA:
+        raise RuntimeError(f"{method} {path} did not return the ConfigMap: {text}")
     return elapsed_ms
 
 
 def time_objects(api: http.client.HTTPConnection, objects: int) -> Figures:
-    """A get without a resource version bypasses the API server's cache, and is a linearizable read."""
+    """A get without a resource version reads the store's revision linearizably, and then the API server's cache.
+
+    Only ConfigMaps are written here, so their events keep the cache current. consistent_reads.py measures the wait
+    beside other writes.
+    """
     names = [uuid.uuid4().hex for _ in range(objects)]
     bodies = [json.dumps({"metadata": {"name": name}, "data": DATA}) for name in names]
     return {
-        "create_ms": statistics.mean(time_request(api, "POST", CONFIG_MAPS, body) for body in bodies),
-        "get_ms": statistics.mean(time_request(api, "GET", f"{CONFIG_MAPS}/{name}") for name in names),
+        "create_ms": statistics.mean(time_object(api, "POST", CONFIG_MAPS, body) for body in bodies),
+        "get_ms": statistics.mean(time_object(api, "GET", f"{CONFIG_MAPS}/{name}") for name in names),
     }
 
 
@@ -54,7 +68,7 @@ def connect(plane: ControlPlane) -> contextlib.closing[http.client.HTTPSConnecti
 
 def measure_api_server(server: str, objects: int, samples: int) -> list[Figures]:
     """Returns figures named ROUND_TRIP.FIGURE."""
-    programs = peers.kubernetes()
+    programs = peers.control_plane()
     taken: list[Figures] = [{} for _ in range(samples)]
     with DefaultFaultyCluster(server, f"bench-{server}", has_links=True) as cluster:
         leader, follower, _ = cluster.start().leader_first()

@@ -57,7 +57,7 @@ def send_few_puts(cluster: Cluster) -> Iterator[None]:
 @contextlib.contextmanager
 def run_control_plane(cluster: Cluster) -> Iterator[None]:
     folder = cluster.log_directory
-    with ControlPlane(peers.kubernetes(), cluster, folder, has_controllers=False) as plane:
+    with ControlPlane(peers.control_plane(), cluster, folder, has_controllers=False) as plane:
         plane.start("kube-scheduler", f"--kubeconfig={folder}/kubeconfig", f"--secure-port={free_port()}")
         lease = ("get", "lease", "--namespace=kube-system", "kube-scheduler")
         wait_until("the scheduler leads", lambda: plane.ctl(*lease), WAIT_S, POLL_S)

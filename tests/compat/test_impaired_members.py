@@ -246,7 +246,7 @@ def run_on_own_disks(cluster: Cluster) -> Iterator[dict[Node, disk.Disk]]:
 def test_kubernetes_serves_writes_and_watches_beside_a_frozen_member(
     need: Any, make_cluster: Any, tmp_path: Any
 ) -> None:
-    programs, cluster = need(peers.kubernetes), make_cluster(3, start=False, tls="1")
+    programs, cluster = need(peers.control_plane), make_cluster(3, start=False, tls="1")
     with run_on_own_disks(cluster) as disks, ControlPlane(programs, cluster, tmp_path) as plane:
         path = "/api/v1/namespaces/default/configmaps"
         wait_until("a first write", lambda: plane.ctl("create", "configmap", "first"))

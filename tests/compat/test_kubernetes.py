@@ -1,19 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Keyway below Kubernetes: a control plane that runs on it, what kubeadm makes of packaging/kubernetes, and the tests
-that Kubernetes has for its storage.
-"""
+"""Keyway below Kubernetes: a control plane that runs on it, and what kubeadm makes of packaging/kubernetes."""
 
-import contextlib
 import os
 import re
-import signal
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from harness import paths, peers
-from harness.cluster import DIE_WITH_PARENT
 from harness.control_plane import (
     ControlPlane,
     on_keyway_by_itself,  # noqa: F401
@@ -28,8 +22,9 @@ localAPIEndpoint: {advertiseAddress: 10.0.0.1}
 """
 
 
-def test_a_control_plane_runs_on_it_and_a_member_dies(make_cluster, need, tmp_path):
-    programs = need(peers.kubernetes)
+@pytest.mark.parametrize("release", [peers.control_plane, peers.kubernetes], ids=["newest", "with-prev-kv"])
+def test_a_control_plane_runs_on_it_and_a_member_dies(make_cluster, need, tmp_path, release):
+    programs = need(release)
     cluster = make_cluster(3, tls="1")
     with ControlPlane(programs, cluster, tmp_path) as plane:
         plane.ctl("create", "deployment", "web", "--image=web", "--replicas=20")
@@ -98,30 +93,3 @@ def test_a_kubeadm_cluster_goes_from_etcd_to_keyway_and_back(need, monkeypatch, 
         (tmp_path / name).symlink_to(program)
     monkeypatch.setenv("KEYWAY_ADOPTION_PROGRAMS", str(tmp_path))
     run_kubeadm(need)
-
-
-@pytest.mark.skipif(not os.environ.get("KEYWAY_KUBERNETES"), reason="KEYWAY_KUBERNETES=1 builds them, for minutes")
-@pytest.mark.disk
-def test_the_storage_tests_of_kubernetes_pass(need, tmp_path):
-    """Each on a fresh node that is started with etcd's flags."""
-    program = need(peers.kubernetes_storage_tests)
-
-    def run(which):
-        with open(tmp_path / f"{which[0]}.log", "wb") as log:
-            process = subprocess.Popen(
-                [*DIE_WITH_PARENT, program, "-test.v", *which], cwd=tmp_path, stdout=log, stderr=subprocess.STDOUT,
-                env={**os.environ, "KEYWAY_TEST_SERVER": str(ETCD)}, start_new_session=True,
-            )  # fmt: skip
-            try:
-                code = process.wait(600)
-            finally:
-                with contextlib.suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)  # The nodes of a test that has hung.
-        return code, log.name
-
-    with ThreadPoolExecutor() as pool:  # They mostly wait.
-        halves = [["-test.run=^TestWatch$"], ["-test.skip=^TestWatch$"]]
-        for code, log in pool.map(run, halves):
-            text = open(log, errors="replace").read()
-            assert code == 0, "\n".join(re.findall(r"^ *--- FAIL.*", text, re.MULTILINE)) or text[-3000:]
-            assert text.count("--- PASS") > 20

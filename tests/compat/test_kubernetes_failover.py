@@ -34,7 +34,7 @@ def read_store(node):
 
 @pytest.mark.slow
 def test_the_watch_cache_matches_the_store_after_a_failover_that_loses_writes(need, label, tmp_path):
-    programs = need(peers.kubernetes)
+    programs = need(peers.control_plane)
     with TwoSites(label, east=1, tls="1") as sites, ControlPlane(programs, sites.start(), tmp_path) as plane:
         for name in ("kept", "deleted"):
             plane.ctl("create", "configmap", name)

@@ -157,7 +157,7 @@ def restore_by_time(sites: TwoSites, workload: Workload, source: list[object]) -
 def test_a_control_plane_outlives_a_recovery_and_two_restores(
     need: Any, label: str, tmp_path: pathlib.Path
 ) -> None:
-    programs, backups = need(peers.kubernetes), tmp_path / "backups"
+    programs, backups = need(peers.control_plane), tmp_path / "backups"
     with (
         TwoSites(label, east=3, west=1, tls="1", encryption="1", limits=make_section(backups)) as sites,
         ControlPlane(programs, enable_users(sites.start()), tmp_path, has_controllers=False) as plane,

@@ -48,7 +48,7 @@ def test_the_recipe_brings_a_namespace_back_after_compaction(make_cluster, need,
     backups = tmp_path / "backups"
     cluster = make_cluster(1, tls="1", observers=make_backup_section(backups))
     node = cluster.one
-    with ControlPlane(need(peers.kubernetes), cluster, tmp_path) as plane:
+    with ControlPlane(need(peers.control_plane), cluster, tmp_path) as plane:
 
         def list_objects():
             kinds = "configmaps,secrets,deployments,replicasets,pods,serviceaccounts,persistentvolumeclaims"

@@ -20,7 +20,7 @@ RELISTS = re.compile(r"(?m)^apiserver_watch_cache_initializations_total\S* \S+$"
 
 @pytest.mark.slow
 def test_the_api_server_keeps_its_watches_through_switchovers(need, label, tmp_path):
-    programs = need(peers.kubernetes)
+    programs = need(peers.control_plane)
     watch = [
         programs / "kubectl",
         f"--kubeconfig={tmp_path}/kubeconfig",

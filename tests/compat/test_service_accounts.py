@@ -59,7 +59,7 @@ def run_api_server(programs, store, folder, authority):
 def test_a_service_account_reads_its_own_prefix_and_nothing_else(kind, make_cluster, need, tmp_path, label):
     if kind == "etcd":
         pytest.skip("about Keyway")
-    programs, etcdctl = need(peers.kubernetes), need(peers.etcdctl)
+    programs, etcdctl = need(peers.control_plane), need(peers.etcdctl)
     authority, store = pki.Authority(tmp_path, "kubernetes"), make_cluster(1, name=f"{label}-store").one
     with run_api_server(programs, store, tmp_path, authority) as (issuer, kubectl):
         kubectl("create", "namespace", "shop")

@@ -96,7 +96,7 @@ def tenants(kind, make_cluster, need, tmp_path):
     """Returns a function that runs keywayctl as root, and the API servers of the tenants blue and green."""
     if kind == "etcd":
         pytest.skip("etcd has no quotas by prefix")
-    programs = need(peers.kubernetes)
+    programs = need(peers.control_plane)
     cluster = make_cluster(3, of="keyway", tls="1")
     endpoint, tls = cluster.one.client_url, cluster.client_files.ctl_arguments()
     wait_until(

@@ -321,7 +321,7 @@ def create_workload(plane: ControlPlane) -> dict[str, str]:
 
 
 def test_the_pods_of_a_running_control_plane_move(source: Setup, make_operator: Any, need: Any) -> None:
-    programs, informer = need(peers.kubernetes), need(peers.informer)
+    programs, informer = need(peers.control_plane), need(peers.informer)
     source.run(
         "keywayctl user add kubernetes --no-password; keywayctl user grant-role kubernetes root\n"
         "keywayctl cluster add-client kubernetes"

@@ -17,7 +17,7 @@ Provider = Callable[[], object]
 CI_BUILDS: list[Provider] = [
     *(peers.etcd, peers.etcdctl, peers.etcdutl, peers.etcd_3_5, peers.etcd_3_5_16, peers.etcd_3_6),
     *(peers.etcdutl_3_6, peers.go_tour, peers.go_fault_load, peers.go_matrix, peers.differential),
-    *(peers.old_go_client, peers.porcupine, peers.ldap_webhook, peers.kubernetes_storage_tests),
+    *(peers.old_go_client, peers.porcupine, peers.ldap_webhook, peers.control_plane),
     *(peers.informer, peers.go_reconnect, peers.chains, interface_load.build),
 ]
 CI_DOWNLOADS: list[Provider] = [

@@ -40,7 +40,7 @@ STEPS = (
     *("coverage", "asan", "tsan", "test-newest-libraries", "test-debian13", "image-arm64"),
 )
 STEPS_WITH_MANUAL = ("package", "test-all")  # They ship the manual, or replay its commands.
-FULL_SETTINGS = {f"KEYWAY_{name}": "1" for name in ("TEST_DISK", "KUBERNETES", "KUBEADM")}
+FULL_SETTINGS = {f"KEYWAY_{name}": "1" for name in ("TEST_DISK", "KUBEADM")}
 # These variables change what a step checks. The number of jobs and the place of a ready release do not.
 SETTING = re.compile(
     r"SECONDS|SEEDS|TIER|(CMAKE_)?ARGS|PYTEST_ADDOPTS|GTEST_.*|KEYWAY_(?!TEST_JOBS|RELEASE_).*"

@@ -29,6 +29,7 @@ def run_go(sources: Path, *arguments: str) -> str:
     """Runs the Go tool in the module `sources`, and returns its standard output."""
     environment = {**os.environ, "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"}
     environment["GOFLAGS"] = "-buildvcs=false -mod=readonly"
+    environment["GOGC"] = "400"  # The compiler trades memory for CPU time.
     return subprocess.check_output([peers.go(), *arguments], cwd=sources, env=environment, text=True)
 
 
