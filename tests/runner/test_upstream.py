@@ -6,6 +6,7 @@ from upstream import results
 from upstream.catalog import SUITES
 from upstream.suite import (
     COMPATIBILITY_PAGE,
+    Outcome,
     Server,
     Suite,
     list_problems,
@@ -110,6 +111,28 @@ def test_a_filtered_run_is_not_recorded(tmp_path):
     assert results.save_record(full, tmp_path)
     assert not results.save_record(part, tmp_path)
     assert "1.0.0 | 2 | 0 | 0 | 0 | 0123abcd |" in results.format_table(["fake"], tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("suite", "status", "revision", "started_own_server", "outcome"),
+    [
+        ("storage", 0, None, True, Outcome.PASSED),
+        ("storage", 0, None, False, Outcome.SKIPPED),
+        ("storage", 1, None, True, Outcome.FAILED),
+        ("kubernetes", 0, 2, False, Outcome.PASSED),
+        ("kubernetes", 0, 1, True, Outcome.PASSED),
+        ("kubernetes", 0, 1, False, Outcome.SKIPPED),
+        ("kubernetes", 0, None, True, Outcome.FAILED),
+        ("kubernetes", 1, 2, False, Outcome.FAILED),
+    ],
+)
+def test_a_test_of_kubernetes_passes_only_if_it_used_a_store_that_survived(
+    suite, status, revision, started_own_server, outcome
+):
+    output = f"--- PASS: TestA (0.1s)\nExit status of the test: {status}\n"
+    if revision:
+        output += f'Final status of the server: {{"header":{{"revision":"{revision}"}}}}\n'
+    assert SUITES[suite]._judge("package.TestA", output, started_own_server) == {"package.TestA": outcome}
 
 
 def test_the_manual_shows_the_records():
