@@ -162,8 +162,8 @@ void Core::DrainRaft() {
     for (raft::NodeId peer : output.snapshots) {
       // From a damaged state it would be refused, after the peer has given up its own for it.
       const bool may = damage_.what().empty() && peers_.MayTakeSnapshot(peer);
-      const bool has_increments = peers_.VersionsOf(peer).report.supported >= kIncrementalSnapshotsSince;
-      const auto kind = has_increments ? SnapshotSender::Kind::kIncremental : SnapshotSender::Kind::kWhole;
+      const bool is_incremental = state_.members.version() >= kIncrementalSnapshotsSince;
+      const auto kind = is_incremental ? SnapshotSender::Kind::kIncremental : SnapshotSender::Kind::kWhole;
       may ? snapshot_sender_.Start(peer, kind) : raft_->OnSnapshotSent(peer, 0);
     }
   }

@@ -48,7 +48,7 @@ inline constexpr uint64_t kSnapshotNoSpaceEveryMs = 1000;
 // The flags of a chunk. With the second, the leader allows the receiver to discard its data first.
 inline constexpr uint8_t kChunkIsLast = 1, kChunkMayDiscard = 2;
 inline constexpr uint8_t kChunkIsIncremental = 4, kChunkListsVersions = 8;
-// A member that supports this cluster version answers the question for its base, even before the upgrade is finalized.
+// The cluster version from which snapshots may be incremental.
 inline constexpr uint32_t kIncrementalSnapshotsSince = 9;
 // An incremental snapshot needs the compactions of both members to have finished. Each waits for its own this long.
 inline constexpr uint64_t kSnapshotCompactionWaitMs = 20'000;

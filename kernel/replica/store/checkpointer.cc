@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "kernel/base/limits.h"
+#include "kernel/replica/snapshot/snapshot.h"
 #include "kernel/replica/store/record_sizes.h"
 
 namespace keyway::core {
@@ -232,7 +233,8 @@ void Checkpointer::MaybeTruncateLog(uint64_t needed) {
   uint64_t retained = parts_.raft->needed_index();
   if (needed != UINT64_MAX && (retained == 0 || needed < retained)) retained = std::max(needed, first);
   // A snapshot that is under way needs the log that follows it, however long the transfer takes.
-  const uint64_t useful_bytes = needed == UINT64_MAX ? EstimateUsefulLogBytes(live_bytes_) : UINT64_MAX;
+  const bool has_increments = parts_.state->members.version() >= kIncrementalSnapshotsSince;
+  const uint64_t useful_bytes = has_increments && needed == UINT64_MAX ? EstimateUsefulLogBytes(live_bytes_) : UINT64_MAX;
   first_kept = retention_.ChooseFirstKept(first_kept, retained, useful_bytes);
   if (first_kept < first + (retention_.is_exhausted() ? 1 : config.steps.log_entries_per_truncation)) return;
   parts_.raft->TruncatePrefix(first_kept - 1);
