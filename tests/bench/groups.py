@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 import basic_loads
 from api_server import measure_api_server
 from cluster_loads import measure_latency, measure_slow_follower, measure_write_cost
+from consistent_reads import measure_consistent_reads
 from gray_failures import measure_faults
 from interfaces import measure_interfaces
 from kubernetes_workload import Workload, measure_workload
@@ -15,6 +16,7 @@ from operator_tasks import TASKS, measure_tasks
 from quiet_cluster import measure_quiet_cluster
 from recovery import measure_recovery
 from results import Figures, TaskResult
+from returning_member import measure_return
 from split import measure_closed_put, measure_split
 from sustained import measure_sustained
 
@@ -81,6 +83,9 @@ GROUPS = {
     "rtt-30": Group(measure_latency, SPREAD_LOAD | {"round_trip_ms": 30}, QUICK_SPREAD_LOAD),
     "slow-follower": Group(measure_slow_follower, SPREAD_LOAD | {"stall_ms": 50}, QUICK_SPREAD_LOAD),
     "apiserver": Group(measure_api_server, {"objects": 20, "samples": 3}, {"objects": 4, "samples": 1}),
+    "consistent-reads": Group(
+        measure_consistent_reads, {"rate": 300, "seconds": 4, "samples": 3}, {"seconds": 1, "samples": 1}
+    ),
     "write-cost": Group(measure_write_cost, {"rate": 300, "requests": 600, "samples": 3}, QUICK_SPREAD_LOAD),
     "quiet": Group(measure_quiet_cluster, {"seconds": 40}, {"seconds": 1}, is_default=False),
     "put": Group(basic_loads.measure_put, {"keys": 100_000, "seconds": 4}, {"seconds": 1}, rounds=3),
@@ -137,6 +142,12 @@ GROUPS = {
     ),
     "recovery": Group(
         measure_recovery, {"megabytes": 2000}, {"megabytes": 10}, compared=("keyway",), is_default=False
+    ),
+    "return-large": Group(
+        measure_return, {"megabytes": 2000, "changed_percent": 1}, {"megabytes": 10}, is_default=False
+    ),
+    "return-small": Group(
+        measure_return, {"overwritten_mb": 1000}, {"overwritten_mb": 10}, is_default=False
     ),
     "closed-put": Group(
         measure_closed_put,

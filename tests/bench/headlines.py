@@ -76,8 +76,8 @@ HEADLINES = [
     select_request("Range over 100,000 keys just written: requests/s"),
     select_request("Watch, 1,000 watchers: events/s"),
     select_request("Failover after `kill -9`: write pause, ms"),
+    select_request("A member returns to 2,000 MB, of which 1% changed: s"),
     select_task("1 GB beside Kubernetes: hash of the store, s", SMALL_STORE, "Hash"),
-    select_task("The same: a returning member receives a snapshot, s", SMALL_STORE, "Returning member"),
     select_task("8 GB beside light traffic: backup, s", LARGE_STORE, "Backup"),
     select_task("The same: a new member catches up, s", LARGE_STORE, "New member"),
 ]

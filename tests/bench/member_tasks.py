@@ -18,6 +18,11 @@ ETCD_LOG_HOLD_S = 30  # etcd does not cut its log for this long after it has sen
 SNAPSHOT_APPLIED = "applied snapshot"  # Both servers log these words.
 
 
+def count_retained_mb(megabytes: int) -> int:
+    """Returns the most log that Keyway keeps for an absent member, with the segment that it cannot cut."""
+    return LOG_SEGMENT_MB + max(LOG_SEGMENT_MB, megabytes // LOG_RETAINED_SHARE)
+
+
 def write_small_entries(store: OperatedStore) -> None:
     """Writes more entries than a log keeps."""
     loadgen.run(
@@ -51,7 +56,7 @@ def cut_log(store: OperatedStore, index: int) -> None:
         return is_cut()
 
     if not is_cut():
-        pad_log(store.member, LOG_SEGMENT_MB + max(LOG_SEGMENT_MB, store.megabytes // LOG_RETAINED_SHARE))
+        pad_log(store.member, count_retained_mb(store.megabytes))
     store.make_meter().wait_for("cutting the log", write_and_check)
 
 

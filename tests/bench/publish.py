@@ -9,8 +9,10 @@ import chart
 import headlines
 import tables
 import task_tables
+from consistent_reads import format_consistent_reads
 from groups import GROUPS
 from results import Results
+from returning_member import format_returns
 from sections import Section, merge_sections, split_sections
 
 README = "README.md"
@@ -36,6 +38,8 @@ BLOCKS: dict[str, dict[str, ListTables]] = {
         "requests": combine(tables.format_requests),
         "faults": combine(tables.format_faults),
         "cluster": combine(tables.format_cluster),
+        "reads": combine(format_consistent_reads),
+        "return": combine(format_returns),
         "quiet": combine(tables.format_quiet),
         "interfaces": combine(tables.format_interfaces),
         "sustained": combine(tables.format_sustained),

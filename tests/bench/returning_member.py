@@ -6,10 +6,11 @@ import random
 import time
 
 import machine
+import tables
 from first_read import wait_for_first_read
 from light_traffic import write_values
-from member_tasks import LOG_ENTRIES_KEPT, SNAPSHOT_APPLIED
-from results import Figures
+from member_tasks import LOG_ENTRIES_KEPT, SNAPSHOT_APPLIED, count_retained_mb, pad_log
+from results import Figures, Results
 from servers import make_cluster, read_metrics
 from task_meter import choose_limit_s
 
@@ -22,6 +23,12 @@ VALUE_BYTES = 4000
 HOT_VALUE_BYTES = 250_000
 HOT_KEYS = 20  # They have 5 MB.
 SENT_BYTES = "etcd_network_peer_sent_bytes_total"
+ROWS = [
+    tables.Row("return-large", "seconds", "A member returns to {megabytes:,} MB, of which {changed_percent}% changed: s"),
+    tables.Row("return-large", "received_mib", "The same: received, MiB"),
+    tables.Row("return-small", "seconds", "A member returns to 5 MB after {overwritten_mb:,} MB of overwrites: s"),
+    tables.Row("return-small", "received_mib", "The same: received, MiB"),
+]
 
 
 def change_keys(leader: Node, keys: int, count: int) -> None:
@@ -49,11 +56,13 @@ def count_keys(node: Node) -> int:
     return int(node.client.KV.Range(rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)).count)
 
 
-def measure_return(server: str, megabytes: int, changed_percent: int, overwritten_mb: int) -> list[Figures]:
+def measure_return(
+    server: str, megabytes: int = 0, changed_percent: int = 0, overwritten_mb: int = 0
+) -> list[Figures]:
     """While the member is stopped, a share of the store changes, a few keys are overwritten, and all is compacted."""
     keys, limit_s = megabytes * 10**6 // VALUE_BYTES, choose_limit_s(megabytes + overwritten_mb)
     with make_cluster(server, 3, quota_bytes=max(2 << 30, 2 * (megabytes + overwritten_mb) * 10**6)) as cluster:
-        leader, absent, other = cluster.start().leader_first()
+        leader, absent, _ = cluster.start().leader_first()
         write_values(leader, PREFIX, keys, VALUE_BYTES)
         write_values(leader, b"hot/", HOT_KEYS, HOT_VALUE_BYTES)
         wait_for_first_read(absent, limit_s)
@@ -65,6 +74,7 @@ def measure_return(server: str, megabytes: int, changed_percent: int, overwritte
         change_keys(leader, keys, keys * changed_percent // 100)
         for _ in range(overwritten_mb * 10**6 // (HOT_KEYS * HOT_VALUE_BYTES)):
             write_values(leader, b"hot/", HOT_KEYS, HOT_VALUE_BYTES)
+        pad_log(leader, max(0, count_retained_mb(megabytes) - overwritten_mb))
         compact(leader, limit_s)
         write_small_entries(leader)
         os.sync()
@@ -83,3 +93,7 @@ def measure_return(server: str, megabytes: int, changed_percent: int, overwritte
         if count_keys(absent) != count_keys(leader):
             raise RuntimeError("the member has other keys than the leader")
     return [{"seconds": seconds, "received_mib": sent / 2**20}]
+
+
+def format_returns(results: Results) -> list[str]:
+    return tables.format_rows(results, ROWS)

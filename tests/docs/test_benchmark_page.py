@@ -137,10 +137,10 @@ def test_the_readme_and_its_chart_show_every_headline_of_the_published_page() ->
 def test_the_documented_groups_refresh_the_whole_chart(publish_samples, tmp_path):
     for name in PAGES:
         shutil.copy(paths.ROOT / name, tmp_path / name)
-    groups = ("kubernetes", "rtt-30", "put", "range", "watch", "failover")
+    groups = ("kubernetes", "rtt-30", "put", "range", "watch", "failover", "return-large")
     samples = [one for one in make_all_samples() if one.group in groups]
     for megabytes, traffic, tasks in (
-        (1000, "kubernetes", ("hash", "returning-member")),
+        (1000, "kubernetes", ("hash",)),
         (8000, "light", ("backup", "new-member")),
     ):
         [parameters] = GROUPS["operator"].list_runs(False, None, megabytes, [traffic])
