@@ -16,9 +16,11 @@ sys.path.insert(0, str(paths.ROOT / "tests/bench"))
 
 import benchmark  # noqa: E402
 import chart  # noqa: E402
+import consistent_reads  # noqa: E402
 import headlines  # noqa: E402
 import interfaces  # noqa: E402
 import publish  # noqa: E402
+import returning_member  # noqa: E402
 import tables  # noqa: E402
 import task_tables  # noqa: E402
 from gray_failures import FAULTS  # noqa: E402
@@ -37,6 +39,7 @@ FIGURES = [
     *task_tables.COLUMNS,
     "seconds",
     "store_mib",
+    *(row.figure for row in consistent_reads.list_rows() + returning_member.ROWS),
     *(
         row.figure
         for row in tables.REQUEST_ROWS + tables.CLUSTER_ROWS + tables.SPLIT_ROWS + tables.RECOVERY_ROWS
