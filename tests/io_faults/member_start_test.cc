@@ -272,7 +272,7 @@ TEST_F(MemberFaults, AFailedReadEndsTheTransferOfASnapshot) {
                                         .term = leader.raft->term(),
                                         .revision = 2,
                                         .digest = leader.state.digest()});
-    SnapshotSender sender(&leader.self, leader.raft, &leader.engine, &leader.port, &leader.state.members);
+    SnapshotSender sender(&leader.self, leader.raft, &leader.engine, &leader.port, &leader.state);
     InjectFailure();
 
     sender.Start(2);

@@ -46,6 +46,7 @@ class IncrementalSnapshot : public testing::Test {
   static Swarm MakeSwarm() {
     Swarm swarm;
     swarm.spares = 0;
+    swarm.digest_interval_ms = 0;  // A scrub would find damage before a snapshot does.
     swarm.log_entries_kept = 2;
     swarm.log_entries_per_truncation = 1;
     swarm.snapshot_chunk_bytes = 100;
@@ -141,9 +142,10 @@ TEST_F(IncrementalSnapshot, FallsBackToAWholeOneIfTheDigestDiffers) {
       if (table == core::kTableRevisions && value->contains(Key(35))) value->front() ^= 1;
     });
   };
+  cluster_.AllowDamage(leader_);
   flip();
   ASSERT_TRUE(cluster_.StartAlone(behind_));
-  ASSERT_TRUE(Await([&] { return whole_bytes_ != 0; }));
+  ASSERT_TRUE(Await([&] { return whole_bytes_ != 0; })) << cluster_.failure();
   flip();
 
   ExpectAllWritesAlsoAfterARestart();
