@@ -111,7 +111,7 @@ uint64_t Core::due_ns() const {
 bool Core::StepAll() {
   service_.changes.Step();
   bool has_more = snapshot_installer_.Step();
-  has_more |= snapshot_sender_.Step(checkpointer_.IsCompactionStored());
+  has_more |= snapshot_sender_.Step(checkpointer_.IsCompactionStored(), checkpointer_.hold().IsStalled());
   has_more |= service_.Step();
   has_more |= StepStore();
   has_more |= state_.mvcc->DropStored(self_.config.steps.apply_keys_per_turn);
@@ -129,6 +129,8 @@ bool Core::StepStore() {
   const bool is_damaged = !damage_.what().empty();
   if (is_damaged) checkpointer_.index().Invalidate();
   if (damage_.is_incomplete()) return false;
+  // A backup advances its hold only on a member that serves, and the snapshot would delete those records anyway.
+  if (snapshot_installer_.wants_store()) checkpointer_.hold().Renew(0);
   CompactedSweep& sweep = checkpointer_.sweep();
   if (!is_damaged)
     sweep.Step([this](int32_t code, const std::string& error) { damage_.OnReadError(code, error); });
@@ -269,6 +271,7 @@ void Core::GiveUpState() {
 void Core::TakeUpState(const Applied& applied) {
   checkpointer_.OnInstalled(applied);
   damage_.OnInstalled();
+  if (snapshot_installer_.has_kept_records()) marks_.PlanScrub();
   service_.TakeUpState(applied);
   peers_.Update();
 }

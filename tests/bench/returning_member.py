@@ -22,6 +22,7 @@ PREFIX = b"/registry/pods/"
 VALUE_BYTES = 4000
 HOT_VALUE_BYTES = 250_000
 HOT_KEYS = 20  # They have 5 MB.
+ROUNDS_PER_COMPACTION = 2
 SENT_BYTES = "etcd_network_peer_sent_bytes_total"
 ROWS = [
     tables.Row("return-large", "seconds", "A member returns to {megabytes:,} MB, of which {changed_percent}% changed: s"),
@@ -72,8 +73,11 @@ def measure_return(
         other = next(node for node in cluster if node not in (leader, absent))
         snapshots = absent.log().count(SNAPSHOT_APPLIED)
         change_keys(leader, keys, keys * changed_percent // 100)
-        for _ in range(overwritten_mb * 10**6 // (HOT_KEYS * HOT_VALUE_BYTES)):
+        for number in range(overwritten_mb * 10**6 // (HOT_KEYS * HOT_VALUE_BYTES)):
             write_values(leader, b"hot/", HOT_KEYS, HOT_VALUE_BYTES)
+            # Otherwise etcd's file would grow by all overwrites, and its snapshot is that file.
+            if number % ROUNDS_PER_COMPACTION == 0:
+                compact(leader, limit_s)
         pad_log(leader, max(0, count_retained_mb(megabytes) - overwritten_mb))
         compact(leader, limit_s)
         write_small_entries(leader)

@@ -513,6 +513,7 @@ void SnapshotInstaller::End() {
   state.members = std::move(install.membership);
   state.users = std::move(install.users);
   state.is_partial = wants_whole_ = false;
+  has_kept_records_ = install.increment.base_revision != 0;
   ++state.epoch;
   if (parts_.raft->InstallSnapshot(applied.index, applied.term, state.members.Configuration())) {
     is_log_resetting_ = true;

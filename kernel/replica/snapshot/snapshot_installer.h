@@ -70,6 +70,8 @@ class SnapshotInstaller {
   bool Step();
   void Tick();
   bool is_active() const { return install_.has_value(); }
+  // Returns whether the last installed snapshot has kept old records, which it has not verified.
+  [[nodiscard]] bool has_kept_records() const { return has_kept_records_; }
   // Returns whether an incremental snapshot waits until Parts::is_stored() is true.
   [[nodiscard]] bool wants_store() const { return install_.has_value() && install_->phase == Phase::kSettling; }
   // While this is true, no change of the state may be written to the engine, which has records above its applied revision.
@@ -196,6 +198,7 @@ class SnapshotInstaller {
   uint64_t may_discard_until_ms_ = 0;  // An operator's permission covers only the transfer that it causes.
   std::shared_ptr<const Reclaimed> maybe_reclaimed_;
   bool wants_whole_ = false;    // An incremental snapshot has failed, and would fail again.
+  bool has_kept_records_ = false;
   bool skips_reclaim_ = false;  // The last snapshot was small beside the store.
 };
 

@@ -51,13 +51,19 @@ void SnapshotSender::OnBase(const FrameHeader& header, Reader* reader) {
   transfer.phase = Phase::kWaiting;
 }
 
-bool SnapshotSender::Step(bool is_compaction_stored) {
+bool SnapshotSender::Step(bool is_compaction_stored, bool is_compaction_held) {
   for (auto& [peer, transfer] : transfers_) {
     Increment& increment = transfer.increment;
     if (transfer.phase == Phase::kWaiting && is_compaction_stored) {
       transfer.phase = Phase::kListing;
       increment.lister.emplace(increment.base_revision, self_->config.steps.snapshot_chunk_bytes);
-    } else if (transfer.phase == Phase::kWaiting && self_->now_ms() > transfer.progress_ms + kSnapshotCompactionWaitMs) {
+    } else if (transfer.phase == Phase::kWaiting &&
+               (is_compaction_held || self_->now_ms() > transfer.progress_ms + kSnapshotCompactionWaitMs)) {
+      Log(self_->logger, KW_LOG_WARN, "snapshot_base_unusable",
+          {{"to", HexId(peer)},
+           {"base_revision", increment.base_revision},
+           {"reason", is_compaction_held ? "the leader keeps compacted records for a backup that lags"
+                                         : "the leader's compaction has not finished"}});
       BeginReading(peer, &transfer, 0);
     }
     if (!increment.lister.has_value()) continue;

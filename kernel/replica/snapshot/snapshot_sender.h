@@ -40,8 +40,8 @@ class SnapshotSender {
   void Start(uint64_t peer, Kind kind = Kind::kWhole);
   void OnBase(const FrameHeader& header, Reader* reader);
   // Lists old versions for incremental snapshots. `is_compaction_stored` means that the engine has exactly the old versions
-  // that the index has. Returns whether there is more to do at once.
-  bool Step(bool is_compaction_stored);
+  // that the index has, and `is_compaction_held` that a backup delays that. Returns whether there is more to do at once.
+  bool Step(bool is_compaction_stored, bool is_compaction_held);
   // Returns whether a transfer waits for the compaction.
   [[nodiscard]] bool awaits_compaction() const { return HasPhase(Phase::kWaiting); }
   // While this is true the index must not be compacted, so that a list and its view of the engine agree.
