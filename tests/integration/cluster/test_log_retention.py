@@ -9,9 +9,11 @@ import pytest
 
 from harness.client import rpc
 from harness.cluster import wait_until
+from harness.continuous_backup import make_section
 
 MIB = 1 << 20
 SEGMENTS = ['segment_bytes = "4MiB"']
+NO_RETENTION = ["log_retention_bytes = 0"]
 
 
 def write_mib(node, count):
@@ -104,3 +106,32 @@ def test_member_that_has_missed_much_receives_only_what_it_lacks(make_cluster, s
     assert 10 * MIB < count_sent_bytes(leader) - sent < 15 * MIB
     assert "log_retention_exhausted" not in leader.log() + other.log()
     cluster.hashes_agree()
+
+
+@pytest.mark.slow
+def test_a_members_own_backup_does_not_hold_up_its_incremental_snapshot(make_cluster, tmp_path):
+    backup = make_section(tmp_path)
+    cluster = make_cluster(3, of="keyway", snapshot_entries=5, limits=backup, raft_options=NO_RETENTION)
+    leader, absent, _ = cluster.leader_first()
+    for i in range(20):
+        leader.client.put(b"k", b"%d" % i)
+    revision = leader.client.revision()
+    leader.client.KV.Compact(rpc.CompactionRequest(revision=revision))
+    absent.client.get(b"k")
+    assert absent.stop() == 0
+    absent.close_client()
+    needed_index = leader.client.status().raftIndex + 1
+
+    def is_truncated():
+        for _ in range(100):
+            leader.client.put(b"k", b"new")
+        return leader.metric("keyway_log_first_index") > needed_index
+
+    wait_until("the truncation", is_truncated)
+    leader.client.KV.Compact(rpc.CompactionRequest(revision=revision + 1, physical=True))
+
+    absent.start()
+
+    assert absent.client.get(b"k").kvs[0].value == b"new"
+    assert "applied snapshot" in absent.log()
+    assert "snapshot_base_unusable" not in absent.log()
