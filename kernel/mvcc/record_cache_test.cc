@@ -157,7 +157,8 @@ TEST(RecordCache, AListNeitherAddsRecordsNorRenewsThem) {
   // The first page of a list has a limit, and the later ones may be short.
   const std::string first = "pod/20", last = "pod/21";
   EXPECT_EQ(store.Read({.key = ToSlice("pod/"), .end = ToSlice("pod0"), .limit = 500}), 500u);
-  EXPECT_EQ(store.Read({.key = ToSlice(first), .end = ToSlice(last), .revision = store.mvcc().revision()}), 11u);
+  EXPECT_EQ(store.Read({.key = ToSlice(first), .end = ToSlice(last), .revision = store.mvcc().revision()}),
+            11u);
   EXPECT_EQ(store.bytes(), 0u);
 }
 

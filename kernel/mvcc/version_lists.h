@@ -68,7 +68,8 @@ class VersionMatcher {
 
   // Compares about `work` more versions with `part`. Pass the same part until it is done, and the empty one last.
   // `keep` receives each version that both members have, with its checksum.
-  Result Match(const KeyIndex& index, std::string_view part, size_t work, absl::FunctionRef<void(Revision)> keep);
+  Result Match(const KeyIndex& index, std::string_view part, size_t work,
+               absl::FunctionRef<void(Revision)> keep);
   // Returns the versions that the list lacks, in the order of their keys.
   std::deque<Revision> TakeStale() { return std::move(stale_); }
   // Removes about `work` of those versions from the index, which must be as it was matched. Returns whether all are gone.

@@ -44,7 +44,8 @@ struct ListedStore {
         }
       }
       size_t work = 0;
-      facts.emplace_back("", at, index.CountLive(&span, {at + 1}, SIZE_MAX, &work), mvcc.item_count(), mvcc.key_count());
+      facts.emplace_back("", at, index.CountLive(&span, {at + 1}, SIZE_MAX, &work), mvcc.item_count(),
+                         mvcc.key_count());
     }
     return facts;
   }
@@ -75,7 +76,8 @@ bool MatchAll(const ListedStore& ahead, const ListedStore& behind, size_t work, 
   for (const std::string& part : lister.TakeParts()) {
     auto result = VersionMatcher::Result::kMore;
     while (result == VersionMatcher::Result::kMore) {
-      result = matcher->Match(behind.mvcc.index(), part, work, [&](Revision revision) { kept->insert(revision); });
+      result =
+          matcher->Match(behind.mvcc.index(), part, work, [&](Revision revision) { kept->insert(revision); });
     }
     if (result == VersionMatcher::Result::kDiffers) return false;
   }

@@ -146,9 +146,7 @@ GROUPS = {
     "return-large": Group(
         measure_return, {"megabytes": 2000, "changed_percent": 1}, {"megabytes": 10}, is_default=False
     ),
-    "return-small": Group(
-        measure_return, {"overwritten_mb": 1000}, {"overwritten_mb": 10}, is_default=False
-    ),
+    "return-small": Group(measure_return, {"overwritten_mb": 1000}, {"overwritten_mb": 10}, is_default=False),
     "closed-put": Group(
         measure_closed_put,
         {"keys": 100_000, "seconds": 4, "prefixes": 100},

@@ -25,9 +25,15 @@ HOT_KEYS = 20  # They have 5 MB.
 ROUNDS_PER_COMPACTION = 2
 SENT_BYTES = "etcd_network_peer_sent_bytes_total"
 ROWS = [
-    tables.Row("return-large", "seconds", "A member returns to {megabytes:,} MB, of which {changed_percent}% changed: s"),
+    tables.Row(
+        "return-large",
+        "seconds",
+        "A member returns to {megabytes:,} MB, of which {changed_percent}% changed: s",
+    ),
     tables.Row("return-large", "received_mib", "The same: received, MiB"),
-    tables.Row("return-small", "seconds", "A member returns to 5 MB after {overwritten_mb:,} MB of overwrites: s"),
+    tables.Row(
+        "return-small", "seconds", "A member returns to 5 MB after {overwritten_mb:,} MB of overwrites: s"
+    ),
     tables.Row("return-small", "received_mib", "The same: received, MiB"),
 ]
 
@@ -62,7 +68,9 @@ def measure_return(
 ) -> list[Figures]:
     """While the member is stopped, a share of the store changes, a few keys are overwritten, and all is compacted."""
     keys, limit_s = megabytes * 10**6 // VALUE_BYTES, choose_limit_s(megabytes + overwritten_mb)
-    with make_cluster(server, 3, quota_bytes=max(2 << 30, 2 * (megabytes + overwritten_mb) * 10**6)) as cluster:
+    with make_cluster(
+        server, 3, quota_bytes=max(2 << 30, 2 * (megabytes + overwritten_mb) * 10**6)
+    ) as cluster:
         leader, absent, _ = cluster.start().leader_first()
         write_values(leader, PREFIX, keys, VALUE_BYTES)
         write_values(leader, b"hot/", HOT_KEYS, HOT_VALUE_BYTES)

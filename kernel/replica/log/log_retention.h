@@ -24,7 +24,9 @@ namespace keyway::core {
 inline constexpr uint64_t kLogDiskReserveBytes = uint64_t{512} << 20;
 
 // Returns the most log that is cheaper to replay than an incremental snapshot of a store of this size.
-constexpr uint64_t EstimateUsefulLogBytes(uint64_t store_bytes) { return std::max(kLogBytesKept, store_bytes / 32); }
+constexpr uint64_t EstimateUsefulLogBytes(uint64_t store_bytes) {
+  return std::max(kLogBytesKept, store_bytes / 32);
+}
 
 class LogRetention {
  public:

@@ -50,7 +50,8 @@ bool SnapshotInstaller::MatchVersions() {
       increment.matcher.Match(parts_.state->mvcc->index(), part, parts_.self->config.steps.read_keys_per_turn,
                               [&](mvcc::Revision kept) { increment.kept_digest.Add(kept); });
   install.last_ms = parts_.self->now_ms();
-  if (result == mvcc::VersionMatcher::Result::kDiffers) FallBack("the leader has an old record that this member lacks");
+  if (result == mvcc::VersionMatcher::Result::kDiffers)
+    FallBack("the leader has an old record that this member lacks");
   if (result != mvcc::VersionMatcher::Result::kPartDone) return true;
   if (part.empty()) SortObsolete();
   install.taking.pop_front();
@@ -68,7 +69,8 @@ void SnapshotInstaller::SortObsolete() {
   Increment& increment = install_->increment;
   const auto job = std::make_shared<Job>(increment.matcher.TakeStale());
   install_->staged_digest = increment.kept_digest;
-  const mvcc::RecordTotals all = parts_.state->mvcc->BoundRecords().value_or(mvcc::RecordTotals{1, UINT32_MAX});
+  const mvcc::RecordTotals all =
+      parts_.state->mvcc->BoundRecords().value_or(mvcc::RecordTotals{1, UINT32_MAX});
   increment.obsolete_bytes = all.bytes / std::max<uint64_t>(all.count, 1) * job->revisions.size();
   ++writes_;
   parts_.executor->Run(
@@ -85,7 +87,9 @@ void SnapshotInstaller::SortObsolete() {
 // Abandons an incremental snapshot, so that the leader's next attempt is a whole one.
 void SnapshotInstaller::FallBack(std::string_view reason) {
   Log(parts_.self->logger, KW_LOG_WARN, "snapshot_base_unusable",
-      {{"from", HexId(install_->from)}, {"base_revision", install_->increment.base_revision}, {"reason", reason}});
+      {{"from", HexId(install_->from)},
+       {"base_revision", install_->increment.base_revision},
+       {"reason", reason}});
   wants_whole_ = true;
   Abandon(install_->next_chunk);
 }

@@ -71,7 +71,8 @@ bool CutChunk(const SharedBytes& chunk, int64_t base_revision, CutItems* cut) {
   for (Reader reader(bytes.substr(begin)); !reader.empty();) {
     const std::optional<SnapshotItem> item = ReadSnapshotItem(&reader);
     if (!item.has_value()) return false;
-    if (item->table != kObsoleteRecordsTable) AddStoredItem(item->table, item->key, item->value, &cut->digest);
+    if (item->table != kObsoleteRecordsTable)
+      AddStoredItem(item->table, item->key, item->value, &cut->digest);
     const size_t item_end = bytes.size() - reader.remaining();
     const bool is_direct = base_revision != 0 && item->table == kTableRevisions;
     if (is_direct || kChunkCrcBytes + item_end - begin > kStagedChunkBytes) stage();

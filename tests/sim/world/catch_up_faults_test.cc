@@ -138,10 +138,10 @@ TEST(CatchUpFaults, TruncatedFramesChangeNoDataAndStopNoMember) {
   world.cluster.StopMachine(world.leader, 2 * kSecond);
   world.ExpectAllWrites();
 
-  for (const FrameKind kind : {FrameKind::kHello, FrameKind::kRaft, FrameKind::kPropose,
-                               FrameKind::kLeaseQuery, FrameKind::kLeaseAnswer, FrameKind::kSnapshotChunk,
-                               FrameKind::kSnapshotAck, FrameKind::kSnapshotBaseQuery, FrameKind::kSnapshotBase,
-                               FrameKind::kDigestReport}) {
+  for (const FrameKind kind :
+       {FrameKind::kHello, FrameKind::kRaft, FrameKind::kPropose, FrameKind::kLeaseQuery,
+        FrameKind::kLeaseAnswer, FrameKind::kSnapshotChunk, FrameKind::kSnapshotAck,
+        FrameKind::kSnapshotBaseQuery, FrameKind::kSnapshotBase, FrameKind::kDigestReport}) {
     EXPECT_GT(counts[kind], 0) << static_cast<int>(kind);
   }
 }

@@ -30,7 +30,8 @@ class IncrementalSnapshot : public testing::Test {
     behind_ = (leader_ + 1) % 3;
     cluster_.node(behind_).Kill(false);
     for (int i = 0; i < 10; ++i) {
-      EXPECT_TRUE(i < 5 ? script_.Put(leader_, Key(i * 7), std::string(kValueBytes, 'n')) : script_.Remove(leader_, Key(i * 7)));
+      EXPECT_TRUE(i < 5 ? script_.Put(leader_, Key(i * 7), std::string(kValueBytes, 'n'))
+                        : script_.Remove(leader_, Key(i * 7)));
       Pass(500 * kMillisecond);
     }
     EXPECT_TRUE(script_.Put(leader_, Key(35), "again"));
@@ -68,14 +69,16 @@ class IncrementalSnapshot : public testing::Test {
   }
   size_t CountRecords(size_t node) {
     size_t count = 0;
-    cluster_.node(node).store().VisitValues(
-        [&](uint32_t table, const std::string&, std::string*) { count += table == core::kTableRevisions ? 1 : 0; });
+    cluster_.node(node).store().VisitValues([&](uint32_t table, const std::string&, std::string*) {
+      count += table == core::kTableRevisions ? 1 : 0;
+    });
     return count;
   }
   void ExpectAllWritesAlsoAfterARestart() {
     for (int start = 0; start < 2; ++start) {
       std::string why;
-      ASSERT_TRUE(Await([&] { return cluster_.IsUp(behind_) && cluster_.IsTogether(&why); })) << why << cluster_.failure();
+      ASSERT_TRUE(Await([&] { return cluster_.IsUp(behind_) && cluster_.IsTogether(&why); }))
+          << why << cluster_.failure();
       EXPECT_EQ(script_.ReadAll(behind_), script_.ReadAll(leader_));
       EXPECT_EQ(script_.ReadAll(behind_).value_or(script_.acknowledged()).size(), kKeys - 4U);
       Pass(3 * kSecond);
@@ -122,7 +125,8 @@ TEST_F(IncrementalSnapshot, LeavesTheOldDataUsableIfItsSenderIsCutOff) {
       cluster_.network().Block(behind_, other, is_cut);
     }
   };
-  ASSERT_TRUE(Await([&] { return incremental_bytes_ > 2 * kValueBytes && CountRecords(behind_) > old_count; }));
+  ASSERT_TRUE(
+      Await([&] { return incremental_bytes_ > 2 * kValueBytes && CountRecords(behind_) > old_count; }));
 
   cut(true);
   Pass(2 * core::kSnapshotStallMs * kMillisecond);

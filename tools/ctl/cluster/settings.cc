@@ -229,7 +229,7 @@ int RunReload(const Context& context, bool of_cluster, const Arguments& argument
 void AddSettingsCommands(Command* root, const Context* context) {
   // Completion must not wait for a server or ask for a password, so it offers only the options that every node has.
   const std::vector<std::string> names = {
-      "compaction.history_kept",  "compaction.revisions_kept", "limits.auto_disarm", "limits.quota_bytes",
+      "compaction.history_kept",  "compaction.revisions_kept", "limits.auto_disarm",   "limits.quota_bytes",
       "limits.request_bytes_max", "limits.txn_ops_max",        "node.follow_progress", "node.log_level",
       "node.slow_request"};
   const auto is_confirmed = std::make_shared<bool>(false);
