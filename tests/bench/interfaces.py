@@ -24,7 +24,7 @@ CLIENTS, LISTS, WATCHES, RESUMED_WATCHES, LOGIN_CLIENTS = 16, 20, 50, 1000, 4
 DEFERRED_WRITES_S = 1.2
 MIRROR_LIMIT_S = 300
 FILLED = "filled/"
-GRPC_AND_ROCKSDB = {"storage": "rocksdb", "sections": {"[transport]": {"plugin": "transport-grpc"}}}
+GRPC_TRANSPORT = {"[transport]": {"plugin": "transport-grpc"}}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -128,7 +128,7 @@ def time_cluster_load(cluster: Cluster, mode: str, count: int) -> Figures:
 def measure_three_members(server: str, keys: int) -> Measurements:
     """etcd ignores the choice of plugins."""
     count = LOADS["cluster-put"].choose_count(keys)
-    with make_cluster(server, 3, **GRPC_AND_ROCKSDB) as cluster:
+    with make_cluster(server, 3, storage="rocksdb", sections=GRPC_TRANSPORT) as cluster:
         first_revision = cluster.start().one.client.revision()
         with forbid_elections(cluster):
             yield "cluster-put", time_cluster_load(cluster, "put", count)
