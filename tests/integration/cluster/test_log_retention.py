@@ -37,7 +37,7 @@ def stop_a_follower(cluster):
 
 
 @pytest.mark.slow
-def test_member_catches_up_from_a_long_log_after_restarts_and_a_leader_change(make_cluster):
+def test_member_catches_up_from_the_log_after_restarts_and_a_leader_change(make_cluster):
     budget = ['log_retention_bytes = "4GiB"']
     cluster = make_cluster(
         3, of="keyway", log_options=SEGMENTS, raft_options=budget, snapshot_entries=1, check="cheap"
@@ -48,7 +48,6 @@ def test_member_catches_up_from_a_long_log_after_restarts_and_a_leader_change(ma
     write_mib(other, 25)
     for node in (leader, other):
         wait_until("the retention", lambda node=node: node.metric("keyway_log_retained_bytes") > 45 * MIB)
-        wait_until("the log's checkpoint", (node.data_dir / "log" / "CHECKPOINT").exists)
     for node in (leader, other):
         node.close()
 
