@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The group `consistent-reads`: a real kube-apiserver reads a type that nobody writes, while the store is busy.
+"""The group `consistent-reads`: a real kube-apiserver reads an unchanging type, while the store is busy.
 
 Such a read takes the store's revision, and waits until the type's watch cache has reached it. Without events of that
 type, only a progress notification ends the wait.
