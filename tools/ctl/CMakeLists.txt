@@ -26,7 +26,7 @@ add_library(keyway_ctl STATIC
   offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/backup_contents.cc offline/backup_sender.cc
   offline/recover.cc offline/restore.cc offline/restore_report.cc offline/store.cc
   offline/prefix_restore.cc offline/restore_place.cc
-  output/fields.cc output/json.cc output/output.cc output/progress.cc output/quoting.cc
+  output/fields.cc output/json.cc output/output.cc output/progress.cc output/quoting.cc output/result.cc
   plugin/demo.cc plugin/dist.cc plugin/elf_file.cc plugin/local_node.cc plugin/plugin.cc plugin/plugin_check.cc
   plugin/plugin_build.cc plugin/test_server.cc
   plugin/plugin_dev.cc plugin/plugin_new.cc plugin/plugin_try.cc

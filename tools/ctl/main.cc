@@ -18,6 +18,7 @@
 #include "process/runtime.h"
 #include "output/output.h"
 #include "output/progress.h"
+#include "output/result.h"
 #include "cli/password.h"
 #include "cli/path_warnings.h"
 #include "cluster/quota.h"
@@ -214,6 +215,19 @@ bool ActsAsApplication(const Command* command) {
   return std::ranges::count(kNames, command->name()) != 0;
 }
 
+int Execute(const Command& command, const Arguments& arguments, const Flags& flags) {
+  if (command.output() == Command::Output::kText && flags.is_json()) {
+    return Fail(kBadFeature, command.path() + " has no JSON output. Run it without `-w json`");
+  }
+  if (command.output() != Command::Output::kResult) return command.Execute(arguments);
+  BeginResult(flags.is_json());
+  try {
+    return EndResult(command.Execute(arguments));
+  } catch (const std::exception& error) {
+    return EndResult(Fail(kError, error.what()));
+  }
+}
+
 int Run(const Arguments& words) {
   Context context;
   IgnoredFlags ignored;
@@ -258,7 +272,7 @@ int Run(const Arguments& words) {
   }
   Progress::SetOutputFormat(flags->write_out);
   SplitUser(flags);
-  const int code = command->Execute(arguments);
+  const int code = Execute(*command, arguments, *flags);
   if (std::fflush(stdout) == 0 || code != kOk) return code;
   // `| head` has what it wants.
   return errno == EPIPE ? static_cast<int>(kError) : Fail(kError, "cannot write to stdout");

@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <variant>
@@ -25,6 +26,12 @@ class Command {
   using Run = std::function<int(const Arguments& arguments)>;  // Returns the exit code.
   using Value =
       std::variant<bool*, int64_t*, std::string*, std::vector<std::string>*, std::chrono::nanoseconds*>;
+  // What a script can read from the command.
+  enum class Output : uint8_t {
+    kText,    // Prose only, so `-w json` is refused.
+    kJson,    // The command handles `-w json` itself.
+    kResult,  // It changes something, and reports that through output/result.h.
+  };
   struct Flag {
     std::string name;  // Without dashes.
     char letter = 0;   // 0: it has no short form.
@@ -56,6 +63,12 @@ class Command {
     flags_.back().unit = unit;
     return this;
   }
+  // Subcommands inherit this, unless they set their own.
+  Command* SetOutput(Output output) {
+    output_ = output;
+    return this;
+  }
+  Output output() const { return output_ ? *output_ : parent_ != nullptr ? parent_->output() : Output::kJson; }
   // Sets the values that shell completion offers for the first argument.
   void OfferFirstArguments(std::vector<std::string> values) { first_arguments_ = std::move(values); }
   // Sets a sentence that follows the error about an unknown flag.
@@ -108,6 +121,7 @@ class Command {
   std::vector<std::unique_ptr<Command>> commands_;
   std::vector<Flag> flags_;
   std::vector<std::string> preferred_, first_arguments_;
+  std::optional<Output> output_;
   size_t dash_at_ = 0;
 };
 

@@ -9,11 +9,13 @@
 #include "absl/strings/str_split.h"
 #include "cli/etcd_names.h"
 #include "output/output.h"
+#include "output/result.h"
 
 namespace keyway::ctl {
 
 int Fail(int code, std::string_view text) {
   const std::string line = absl::StrReplaceAll(std::string(text), {{"\n  ", "\n  "}, {"\n", " "}, {"\r", " "}});
+  RecordError(line);
   std::fflush(stdout);  // What was printed before comes before.
   std::fprintf(stderr, "Error: %s\n", EscapeControls(line).c_str());
   return code;

@@ -11,6 +11,7 @@
 #include "descriptors.h"
 #include "keyway/base64.hpp"
 #include "output/output.h"
+#include "output/result.h"
 
 namespace keyway::ctl {
 namespace {
@@ -141,6 +142,7 @@ Json WithHexIds(Json json) {
 }
 
 void PrintJson(const Json& json) {
+  if (IsJsonResultPending()) return AddToResult(json);
   const std::string text = json.dump(-1, ' ', false, Json::error_handler_t::replace);
   // As Go does, so that the text can stand in a page of HTML.
   PrintRawLine(absl::StrReplaceAll(text, {{"<", "\\u003c"}, {">", "\\u003e"}, {"&", "\\u0026"}}));

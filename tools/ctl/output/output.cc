@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "keyway/utf8.hpp"
+#include "output/result.h"
 
 namespace keyway::ctl {
 namespace {
@@ -119,7 +120,9 @@ std::string Table::ToLines() const {
   return out;
 }
 
-void Print(std::string_view bytes) { std::fwrite(bytes.data(), 1, bytes.size(), stdout); }
+void Print(std::string_view bytes) {
+  std::fwrite(bytes.data(), 1, bytes.size(), IsJsonResultPending() ? stderr : stdout);
+}
 
 void PrintRawLine(std::string_view bytes) {
   Print(bytes);
