@@ -47,6 +47,7 @@ bool VersionLister::Step(const KeyIndex& index, size_t work) {
   KW_CHECK(!cursor_.is_done());
   cursor_.Advance(index, main_max_, work, [this](Revision revision, size_t /*older_count*/) {
     PutVersion(revision, std::exchange(previous_main_, revision.main), &parts_.back());
+    ++count_;
     if (parts_.back().size() >= part_bytes_) {
       parts_.emplace_back();
       previous_main_ = 0;

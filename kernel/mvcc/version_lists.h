@@ -52,12 +52,15 @@ class VersionLister {
   bool Step(const KeyIndex& index, size_t work);
   // Only the last part is empty.
   std::deque<std::string> TakeParts() { return std::move(parts_); }
+  // Returns the number of listed versions.
+  [[nodiscard]] uint64_t count() const { return count_; }
 
  private:
   const int64_t main_max_;
   const size_t part_bytes_;
   VersionCursor cursor_;
   std::deque<std::string> parts_{1};
+  uint64_t count_ = 0;
   int64_t previous_main_ = 0;
 };
 

@@ -70,6 +70,7 @@ bool SnapshotSender::Step(bool is_compaction_stored, bool is_compaction_held) {
     transfer.progress_ms = self_->now_ms();
     if (increment.lister->Step(state_->mvcc->index(), self_->config.steps.read_keys_per_turn)) {
       increment.unsent_parts = increment.lister->TakeParts();
+      increment.listed_count = increment.lister->count();
       increment.lister.reset();
       BeginReading(peer, &transfer, increment.base_revision);
     }
@@ -142,7 +143,7 @@ void SnapshotSender::OnRead(uint64_t peer, Transfer* transfer, Work* work) {
   }
   if (transfer->next_chunk == 0) {
     transfer->applied = transfer->reader->applied();
-    transfer->estimated_bytes = transfer->increment.base_revision == 0 ? EstimateBytes(*transfer->reader) : 0;
+    transfer->estimated_bytes = EstimateBytes(*transfer);
   }
   transfer->phase = Phase::kSending;
   for (ReadChunk& chunk : work->chunks) {
@@ -178,11 +179,20 @@ void SnapshotSender::SendChunks(uint64_t peer, Transfer* transfer) {
   }
 }
 
-uint64_t SnapshotSender::EstimateBytes(const SnapshotReader& reader) const {
+// The new records of an increment are taken to be as large as the average one.
+uint64_t SnapshotSender::EstimateBytes(const Transfer& transfer) const {
   constexpr uint64_t kItemBytes = 4 + mvcc::kRevisionKeyBytes + mvcc::kSealBytes;  // Without the record.
-  if (reader.bound().has_value()) return reader.bound()->bytes + reader.bound()->count * kItemBytes;
-  kw_kv_stats stats;
-  return engine_->Stats(&stats) ? stats.live_bytes : 0;
+  const Increment& increment = transfer.increment;
+  std::optional<mvcc::RecordTotals> bound = transfer.reader->bound();
+  if (!bound.has_value() && increment.base_revision != 0) bound = state_->mvcc->BoundRecords();
+  if (!bound.has_value() || bound->count == 0) {
+    kw_kv_stats stats;
+    return increment.listed_count == 0 && engine_->Stats(&stats) ? stats.live_bytes : 0;
+  }
+  const uint64_t count = bound->count - std::min(bound->count, increment.listed_count);
+  uint64_t bytes = count * (bound->bytes / bound->count + kItemBytes);
+  for (const std::string& part : increment.unsent_parts) bytes += part.size();
+  return bytes;
 }
 
 void SnapshotSender::SendSize(uint64_t peer, const Transfer& transfer) const {

@@ -65,6 +65,7 @@ class SnapshotSender {
     int64_t base_revision = 0;  // It is 0 in a whole snapshot.
     std::optional<mvcc::VersionLister> lister;
     std::deque<std::string> unsent_parts;
+    uint64_t listed_count = 0;  // The snapshot leaves out the records of these versions.
   };
   struct Chunk {
     std::string head, items;
@@ -131,7 +132,7 @@ class SnapshotSender {
   void Read(uint64_t peer, uint64_t id);
   void OnRead(uint64_t peer, Transfer* transfer, Work* work);
   void SendChunks(uint64_t peer, Transfer* transfer);
-  [[nodiscard]] uint64_t EstimateBytes(const SnapshotReader& reader) const;
+  [[nodiscard]] uint64_t EstimateBytes(const Transfer& transfer) const;
   void SendSize(uint64_t peer, const Transfer& transfer) const;
   void End(uint64_t peer, uint64_t index);
   void RemoveTransfer(uint64_t peer, uint64_t index);
