@@ -35,7 +35,8 @@ add_library(keyway_ctl STATIC
   restore/backup_source.cc restore/preflight.cc restore/restore_command.cc restore/restore_plan.cc restore/restore_run.cc
   restore/undo.cc
   setup/certificate_list.cc setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
-  setup/cluster_state.cc setup/setup_commands.cc
+  setup/cluster_state.cc setup/setup_commands.cc setup/ca_rotation.cc setup/cluster_init.cc setup/install_commands.cc
+  setup/linked_clusters.cc setup/replace_host.cc setup/root_login.cc prefix/copy_check.cc
   site/catch_up.cc site/cluster_recover.cc site/failover.cc site/member_survey.cc site/rejoin.cc site/site_commands.cc site/sites.cc site/switchover.cc
   snapshot/backup_output.cc snapshot/snapshot.cc snapshot/snapshot_encryption.cc snapshot/snapshot_folder.cc
   web/console.cc web/console_calls.cc web/console_connection.cc web/console_server.cc offline/backup_destination.cc

@@ -13,6 +13,7 @@
 #include "keyway/etcd_file.hpp"
 #include "keyway/features.h"
 #include "keyway/message_fields.hpp"
+#include "keyway/prefix_copy_origin.h"
 
 namespace keyway {
 namespace {
@@ -274,6 +275,12 @@ class PrefixCopyPlanner {
 };
 
 }  // namespace
+
+std::vector<uint64_t> PrefixCopy::ListOrigin() const {
+  std::set<uint64_t> origin = source_ids;
+  for (const auto& [prefix, revision] : closed_at) origin.insert(MarkCopiedPrefix(prefix, revision));
+  return {origin.begin(), origin.end()};
+}
 
 bool PrefixCopy::Contains(const BackupState& state, const BackupRecord& record) const {
   return HasAnyPrefix(record.key, prefixes) && state.IsCurrent(record);

@@ -41,6 +41,8 @@ struct PrefixCopy {
   std::set<uint64_t> source_ids;
   std::vector<std::string> warnings;
 
+  // Returns the sorted IDs and marks of keyway/prefix_copy_origin.h.
+  [[nodiscard]] std::vector<uint64_t> ListOrigin() const;
   // Returns whether the new cluster gets the record. `state` is the one from which this copy was planned.
   [[nodiscard]] bool Contains(const BackupState& state, const BackupRecord& record) const;
 };

@@ -72,8 +72,7 @@ absl::Status SendBackup(BackupState* state, RestoreRecords* records, const Resto
                         const PrefixCopy* maybe_copy, const ProgressCallback& on_progress,
                         protocol::Channel* channel) {
   channel->Send(MakeHead(*state, flags, maybe_copy != nullptr));
-  if (maybe_copy != nullptr)
-    channel->Send(protocol::Origin{{maybe_copy->source_ids.begin(), maybe_copy->source_ids.end()}});
+  if (maybe_copy != nullptr) channel->Send(protocol::Origin{maybe_copy->ListOrigin()});
   SendLeases(state, maybe_copy, channel);
   SendUsers(*state, channel);
   if (flags.marks_as_copy) channel->Send(protocol::Role{.name = std::string(migration::kCopyRole)});

@@ -22,7 +22,9 @@
 #include "keyway/closed_prefix.h"
 #include "output/progress.h"
 #include "output/quoting.h"
+#include "output/result.h"
 #include "output/show.h"
+#include "prefix/copy_check.h"
 #include "prefix/prefix_keys.h"
 #include "prefix/refused_clients.h"
 #include "prefix/rule_propagation.h"
@@ -47,6 +49,8 @@ struct PrefixFlags {
   int64_t revision = 0;
   bool is_confirmed = false;
   bool is_dry_run = false;
+  std::vector<std::string> target;
+  bool has_no_copy = false;
 };
 
 void WarnAboutPrefix(const std::string& text) {
@@ -124,6 +128,8 @@ class PrefixCommand {
   int Close(const PrefixFlags& flags) {
     if (const int code = ReadRules(); code != kOk) return code;
     if (const std::optional<int> code = PreviewClose(flags)) return *code;
+    RecordChange(std::ranges::any_of(prefixes_,
+                                     [&](const std::string& prefix) { return NameState(prefix) == "open"; }));
     if (const int code = ChangeAll(&client_, kClosePrefix, "close"); code != kOk) return code;
     return Finish(
         "The prefixes are closed, but a lagging member can still serve stale reads and watches. Repeat "
@@ -146,22 +152,29 @@ class PrefixCommand {
     const auto has_rule = [&](const std::string& prefix) {
       return FindPrefixRule(rules_, prefix) != nullptr;
     };
-    if (std::ranges::none_of(prefixes_, has_rule))
-      return FailWithoutRule(prefixes_.front(), "Reopen that prefix");
-    for (const std::string& prefix : prefixes_) WarnBeforeReopening(prefix);
-    if (const int code =
-            Confirm("if any client has read from the new cluster, reopening makes two copies that "
-                    "diverge, and informers that come back to this cluster silently miss changes.",
-                    is_confirmed);
-        code != kOk) {
-      return code;
+    const bool has_work = std::ranges::any_of(prefixes_, has_rule);
+    RecordChange(has_work);
+    for (const std::string& prefix : prefixes_) {
+      if (!has_work && FindEnclosingRule(rules_, prefix) != nullptr)
+        return FailWithoutRule(prefix, "Reopen that prefix");
+      WarnBeforeReopening(prefix);
     }
-    if (const int code = ChangeAll(&client_, kReopenPrefix, "reopen"); code != kOk) return code;
+    if (has_work) {
+      if (const int code =
+              Confirm("if any client has read from the new cluster, reopening makes two copies that "
+                      "diverge, and informers that come back to this cluster silently miss changes.",
+                      is_confirmed);
+          code != kOk) {
+        return code;
+      }
+      if (const int code = ChangeAll(&client_, kReopenPrefix, "reopen"); code != kOk) return code;
+    }
     return Finish(
         "The rules are removed, but a lagging member can refuse reads and watches until it has caught "
         "up. Check it with `keywayctl doctor`",
         {"open"}, [&](const std::string& prefix, std::optional<int64_t> count) {
-          Say(absl::StrCat("Reopened ", QuoteForTerminal(prefix), ", with ", ShowKeyCount(count), "."));
+          Say(absl::StrCat(has_work ? "Reopened " : "", QuoteForTerminal(prefix), has_work ? "" : " is open",
+                           ", with ", ShowKeyCount(count), "."));
           for (const keywaypb::PrefixRule& rule : rules_.prefixes()) {
             if (!prefix.starts_with(rule.prefix()) && !rule.prefix().starts_with(prefix)) continue;
             WarnAboutPrefix(QuoteForTerminal(rule.prefix()) + " overlaps it, and is still closed.");
@@ -169,7 +182,7 @@ class PrefixCommand {
         });
   }
 
-  int Purge(bool is_confirmed, bool has_timeout) {
+  int Purge(const PrefixFlags& flags, bool has_timeout) {
     if (const int code = ReadRules(); code != kOk) return code;
     for (const std::string& prefix : prefixes_) {
       if (FindPrefixRule(rules_, prefix) == nullptr) return FailWithoutRule(prefix, "Purge that prefix");
@@ -180,27 +193,18 @@ class PrefixCommand {
                   absl::StrCat("cannot purge ", QuoteForTerminal(prefix), " inside the closed prefix ",
                                QuoteForTerminal(outer.prefix()), ". Purge or reopen that prefix first"));
     }
-    RefusedClients refused;
-    refused.Read(&client_);
     for (const std::string& prefix : prefixes_) {
       const std::optional<int64_t> count = CountPrefixKeys(&client_, rules_, prefix);
       if (!count.has_value())
         return FailCall(kError, client_, "cannot count the keys of " + QuoteForTerminal(prefix));
       deleted_keys_[prefix] = *count;
-      WarnAboutPrefix(absl::StrCat("this permanently deletes ", ShowKeyCount(count), " under ",
-                                   QuoteForTerminal(prefix), "."));
-      const std::string clients = refused.FormatText(prefix);
-      if (!clients.empty())
-        WarnAboutPrefix("these clients have recently tried to use it here: " + clients + ".");
     }
-    if (!refused.gap().empty()) WarnAboutPrefix(refused.gap());
-    if (const int code =
-            Confirm("after a purge, there is no way back to this cluster. Make sure that the new "
-                    "cluster serves these keys and has a backup. Clients of a wider range will then find "
-                    "these keys missing.",
-                    is_confirmed);
-        code != kOk) {
-      return code;
+    const bool has_work = std::ranges::any_of(
+        prefixes_, [&](const std::string& prefix) { return NameState(prefix) != "purged"; });
+    RecordChange(has_work);
+    if (has_work) {
+      if (const int code = VerifyCopies(flags); code != kOk) return code;
+      if (const int code = ConfirmPurge(flags); code != kOk) return code;
     }
     Context patient = client_.context();
     if (!has_timeout) patient.command_timeout = kPurgeTimeout;
@@ -284,7 +288,8 @@ class PrefixCommand {
       items.push_back(DescribePrefix(prefix, count));
     }
     if (flags.is_dry_run) {
-      if (context_.flags.is_json()) PrintJson({{"header", ToJson(rules_.header())}, {"prefixes", items}});
+      RecordChange(false);
+      AddToResult({{"dry_run", true}, {"header", ToJson(rules_.header())}, {"prefixes", items}});
       Say(affected.empty() ? "These keys are closed already."
                            : "This would close " + Joined(affected, " and ") + ". Nothing was changed.");
       return kOk;
@@ -295,6 +300,48 @@ class PrefixCommand {
       return std::nullopt;
     }
     return Fail(kError, kCanceledText);
+  }
+
+  int VerifyCopies(const PrefixFlags& flags) {
+    if (flags.has_no_copy)
+      return flags.target.empty() ? kOk : Fail(kBadArguments, "--no-copy contradicts --target");
+    if (flags.target.empty()) {
+      return Fail(
+          kBadArguments,
+          "prefix purge first verifies the copy of the keys. Name the new cluster's endpoints with --target. "
+          "To delete keys that have no copy, add --no-copy");
+    }
+    for (const std::string& prefix : KeepOutermostPrefixes(prefixes_)) {
+      if (NameState(prefix) == "purged") continue;
+      CopyComparison keys;
+      const Fault fault = VerifyPrefixCopy(&client_, rules_, prefix, SplitList(Joined(flags.target)), &keys);
+      if (fault.code != kOk) {
+        return Fail(fault.code, absl::StrCat("cannot verify the copy of ", QuoteForTerminal(prefix), ": ",
+                                             fault.text, ". Nothing was changed"));
+      }
+      PrintLine(absl::StrCat("The target has the copy of ", QuoteForTerminal(prefix), ": ", keys.same,
+                             " unchanged, ", keys.changed, " changed there since, and ", keys.deleted,
+                             " deleted there since."));
+    }
+    return kOk;
+  }
+
+  int ConfirmPurge(const PrefixFlags& flags) {
+    RefusedClients refused;
+    refused.Read(&client_);
+    for (const std::string& prefix : prefixes_) {
+      WarnAboutPrefix(absl::StrCat("this permanently deletes ", ShowKeyCount(deleted_keys_[prefix]),
+                                   " under ", QuoteForTerminal(prefix), "."));
+      const std::string clients = refused.FormatText(prefix);
+      if (!clients.empty())
+        WarnAboutPrefix("these clients have recently tried to use it here: " + clients + ".");
+    }
+    if (!refused.gap().empty()) WarnAboutPrefix(refused.gap());
+    return Confirm(absl::StrCat("after a purge, there is no way back to this cluster. ",
+                                flags.has_no_copy ? "No copy was verified."
+                                                  : "Make sure that the new cluster has a backup.",
+                                " Clients of a wider range will then find these keys missing."),
+                   flags.is_confirmed);
   }
 
   void WarnBeforeReopening(const std::string& prefix) {
@@ -384,7 +431,7 @@ class PrefixCommand {
     std::string lines;
     for (const LaggingMember& member : result.lagging) {
       json["lagging_members"].push_back(
-          {{"name", member.name}, {"id", member.id}, {"reason", member.reason}});
+          {{"name", member.name}, {"member_id", member.id}, {"reason", member.reason}});
       absl::StrAppend(&lines, "\n  ", member.name.empty() ? "A new member" : QuoteForTerminal(member.name),
                       " (ID ", member.id, ") ", member.reason, ".");
     }
@@ -408,6 +455,27 @@ class PrefixCommand {
   std::map<std::string, int64_t> deleted_keys_;  // By prefix, as counted before a purge.
 };
 
+// Returns whether all prefixes have been closed since `revision`. A rule gets a new revision after a reopening.
+bool AreClosedSince(const PrefixRules& rules, const Arguments& prefixes, int64_t revision) {
+  return std::ranges::all_of(prefixes, [&](const std::string& prefix) {
+    return std::ranges::any_of(rules.prefixes(), [&](const keywaypb::PrefixRule& rule) {
+      return prefix.starts_with(rule.prefix()) && !rule.is_purged() && rule.revision() <= revision;
+    });
+  });
+}
+
+// The current keys would give another checksum, because leases also expire in a closed prefix.
+int ReportCompactedChecksum(const Flags& flags, int64_t revision) {
+  if (flags.is_json()) {
+    PrintJson({{"revision", revision}, {"is_compacted", true}});
+  } else {
+    PrintLine(absl::StrCat("Revision ", revision,
+                           " has been compacted, so it has no checksum. The keys have been closed ",
+                           "since then, so a copy of that revision has every write."));
+  }
+  return kOk;
+}
+
 int RunPrefixChecksum(const Context& context, int64_t revision, Arguments prefixes) {
   if (const int code = CheckPrefixArguments(context, "checksum", &prefixes); code != kOk) return code;
   if (revision < 0) return Fail(kBadArguments, "--rev must not be negative");
@@ -417,9 +485,13 @@ int RunPrefixChecksum(const Context& context, int64_t revision, Arguments prefix
   const bool has_revision = revision != 0;
   PrefixChecksum checksum;
   int64_t changed_count = 0;
-  for (const std::string& prefix : KeepOutermostPrefixes(std::move(prefixes))) {
+  for (const std::string& prefix : KeepOutermostPrefixes(prefixes)) {
     const uint64_t count_before = checksum.count();
     const Fault fault = AddPrefixToChecksum(&client, rules, prefix, &revision, &checksum, &changed_count);
+    if (fault.code != kOk && has_revision && client.status().detail() == KW_DETAIL_COMPACTED &&
+        AreClosedSince(ReadPrefixRules(&client), prefixes, revision)) {
+      return ReportCompactedChecksum(context.flags, revision);
+    }
     if (fault.code != kOk) return Fail(fault.code, fault.text);
     if (checksum.count() == count_before) WarnAboutPrefix(QuoteForTerminal(prefix) + " has no keys.");
   }
@@ -441,14 +513,19 @@ int RunPrefixChecksum(const Context& context, int64_t revision, Arguments prefix
 void AddPrefixCommands(Command* root, const Context* context) {
   const auto flags = std::make_shared<PrefixFlags>();
   Command* const group = root->Add("prefix", "Close a key prefix to move it to another cluster");
+  group->SetOutput(Command::Output::kJson);
   group->Explain(absl::StrCat("These commands are beta. The procedure is in ", kSplitPage, "."));
   const auto add_change = [=](const std::string& verb, const char* help,
                               const std::function<int(PrefixCommand*)>& run) {
-    return group->Add(verb + " <prefix>...", help, [=](Arguments prefixes) {
-      if (const int code = CheckPrefixArguments(*context, verb, &prefixes); code != kOk) return code;
-      PrefixCommand command(*context, std::move(prefixes));
-      return run(&command);
-    });
+    return group
+        ->Add(verb + " <prefix>...", help,
+              [=](Arguments prefixes) {
+                if (const int code = CheckPrefixArguments(*context, verb, &prefixes); code != kOk)
+                  return code;
+                PrefixCommand command(*context, std::move(prefixes));
+                return run(&command);
+              })
+        ->SetOutput(Command::Output::kResult);
   };
   AddYesFlag(add_change("close", "Refuse all writes, reads and watches of a prefix",
                         [=](PrefixCommand* command) { return command->Close(*flags); }),
@@ -492,10 +569,14 @@ void AddPrefixCommands(Command* root, const Context* context) {
           "needs --yes.");
   AddYesFlag(add_change("purge", "Permanently delete the keys of a closed prefix",
                         [=](PrefixCommand* command) {
-                          return command->Purge(flags->is_confirmed, root->IsSet("command-timeout"));
+                          return command->Purge(*flags, root->IsSet("command-timeout"));
                         }),
              &flags->is_confirmed)
+      ->Add("target", &flags->target, "Endpoints of the cluster that has the copy, separated by commas.")
+      ->Add("no-copy", &flags->has_no_copy, "Delete the keys without verifying a copy.")
       ->Explain(
+          "The command first compares the keys with those of --target, with the same certificates and "
+          "login.\n"
           "The prefix stays closed. The deletion may take up to 10 minutes, unless --command-timeout is "
           "given."
           "\nWithout a terminal, the command needs --yes.");

@@ -13,20 +13,13 @@ namespace {
 
 constexpr int64_t kChecksumPageKeysMax = 8192;
 
-etcdserverpb::RangeRequest MakeReadableRange(const PrefixRules& rules, const std::string& prefix) {
-  etcdserverpb::RangeRequest range = MakePrefixRange(prefix);
-  if (const keywaypb::PrefixRule* const rule = FindEnclosingRule(rules, prefix)) {
-    range.set_range_end(PrefixEnd(rule->prefix()) + '\0');
-  }
-  return range;
-}
-
 Fault ExplainChecksumFailure(int code, const Client& client, const std::string& prefix, int64_t revision) {
   const std::string start = "cannot read " + QuoteForTerminal(prefix);
   if (client.status().detail() == KW_DETAIL_COMPACTED) {
-    return {code, absl::StrCat(start, ": revision ", revision,
-                               " has been compacted. Run the command without --rev. The result is the same "
-                               "if no key of the prefix has changed or expired since that revision")};
+    return {code, absl::StrCat(
+                      start, ": revision ", revision,
+                      " has been compacted, and the prefix was not closed then, so a copy of that revision "
+                      "cannot be checked. Close the prefix or stop its writers, and save another backup")};
   }
   if (client.status().detail() == KW_DETAIL_FUTURE_REVISION) {
     return {code, absl::StrCat(start, ": the cluster has not reached revision ", revision,
@@ -91,6 +84,14 @@ class ChangeCounter {
 };
 
 }  // namespace
+
+etcdserverpb::RangeRequest MakeReadableRange(const PrefixRules& rules, const std::string& prefix) {
+  etcdserverpb::RangeRequest range = MakePrefixRange(prefix);
+  if (const keywaypb::PrefixRule* const rule = FindEnclosingRule(rules, prefix)) {
+    range.set_range_end(PrefixEnd(rule->prefix()) + '\0');
+  }
+  return range;
+}
 
 std::optional<int64_t> CountPrefixKeys(Client* client, const PrefixRules& rules, const std::string& prefix) {
   etcdserverpb::RangeRequest request = MakeReadableRange(rules, prefix);

@@ -14,6 +14,9 @@
 
 namespace keyway::ctl {
 
+// Returns a range that starts with the prefix, and may have further keys at its end.
+etcdserverpb::RangeRequest MakeReadableRange(const PrefixRules& rules, const std::string& prefix);
+
 // Returns nothing after an error, which the client has.
 std::optional<int64_t> CountPrefixKeys(Client* client, const PrefixRules& rules, const std::string& prefix);
 

@@ -136,6 +136,23 @@ CertificateFacts ReadCertificateFacts(const std::string& pem) {
           .is_for_client = (usage & XKU_SSL_CLIENT) != 0};
 }
 
+TrustBundle ReadTrustBundle(const std::string& pem) {
+  // Without a callback, OpenSSL would prompt for the passphrase of an encrypted key.
+  pem_password_cb* const no_passphrase = [](char*, int, int, void*) { return -1; };
+  const auto items = OwnOpenssl<STACK_OF(X509_INFO)>(
+      PEM_X509_INFO_read_bio(OpenPem(pem).get(), nullptr, no_passphrase, nullptr),
+      [](STACK_OF(X509_INFO) * stack) { sk_X509_INFO_pop_free(stack, X509_INFO_free); }, "read PEM");
+  TrustBundle bundle;
+  for (int i = 0; i < sk_X509_INFO_num(items.get()); ++i) {
+    const X509_INFO* const item = sk_X509_INFO_value(items.get(), i);
+    if (item->x509 != nullptr)
+      bundle.cas += WritePem([&](BIO* out) { return PEM_write_bio_X509(out, item->x509); });
+    if (item->crl != nullptr)
+      bundle.crls += WritePem([&](BIO* out) { return PEM_write_bio_X509_CRL(out, item->crl); });
+  }
+  return bundle;
+}
+
 KeyPair CreateCa(const std::string& common_name) {
   CertificateFields fields = StartCertificateFields(common_name, kCaDays);
   fields.extensions = {{NID_basic_constraints, "critical,CA:TRUE,pathlen:0"},

@@ -29,11 +29,24 @@ struct CertificateFacts {
   bool is_for_server = false, is_for_client = false;  // By the extended key usage, which a CA does not have.
 };
 
+// CA certificates and their CRLs, both as PEM.
+struct TrustBundle {
+  TrustBundle& operator+=(const TrustBundle& other) {
+    cas += other.cas;
+    crls += other.crls;
+    return *this;
+  }
+
+  std::string cas, crls;
+};
+
 bool IsIpAddress(const std::string& host);
 // Returns `bytes` random bytes in hexadecimal.
 std::string MakeRandomHex(int bytes);
 
 CertificateFacts ReadCertificateFacts(const std::string& pem);
+// Returns the certificates and CRLs in `pem`, and leaves out private keys and other text.
+TrustBundle ReadTrustBundle(const std::string& pem);
 KeyPair CreateCa(const std::string& common_name);
 KeyPair IssueCertificate(const KeyPair& ca, const CertificateRequest& request);
 // Returns a CRL of `ca`, which lists those of the PEM `certificates` that `ca` issued. It is valid as long as the CA.

@@ -8,7 +8,6 @@
 
 #include <cerrno>
 #include <cstdio>
-#include <map>
 #include <stdexcept>
 #include <string>
 #include <system_error>
@@ -31,9 +30,10 @@ constexpr size_t kSharedSettingsBytesMax = size_t{1} << 20;  // keywayd reads no
                           std::string("cannot ") + action + " " + path.string());
 }
 
-void ReplaceClusterFile(const std::filesystem::path& path, const std::string& contents) {
+// Returns whether the file has changed.
+bool ReplaceClusterFile(const std::filesystem::path& path, const std::string& contents) {
   std::string present;
-  if (ReadNamedFile(path, kClusterStateBytesMax, &present).empty() && present == contents) return;
+  if (ReadNamedFile(path, kClusterStateBytesMax, &present).empty() && present == contents) return false;
   std::filesystem::create_directories(path.parent_path());
   const std::string temporary = path.string() + ".new";
   std::FILE* const file = std::fopen(temporary.c_str(), "we");
@@ -42,6 +42,7 @@ void ReplaceClusterFile(const std::filesystem::path& path, const std::string& co
                           std::fflush(file) == 0 && fsync(fileno(file)) == 0;
   if (std::fclose(file) != 0 || !is_written) ThrowFileError("write", temporary);
   std::filesystem::rename(temporary, path);
+  return true;
 }
 
 // Returns an empty text if the default settings apply.
@@ -58,22 +59,29 @@ std::string ReadSharedSettings(const std::filesystem::path& path, bool is_requir
 
 }  // namespace
 
+bool ClusterDirectory::HasCluster(const std::filesystem::path& path) {
+  return std::filesystem::exists(path / kClusterStateFile);
+}
+
 ClusterDirectory::ClusterDirectory(const std::filesystem::path& path, Mode mode) : path_(path) {
   umask(077);
   if (mode == Mode::kCreate) std::filesystem::create_directories(path);
-  if (mode == Mode::kOpen && !std::filesystem::exists(path / kClusterStateFile)) {
+  if (mode != Mode::kCreate && !HasCluster(path)) {
     throw std::runtime_error(
         (path / kClusterStateFile).string() +
         " does not exist. Set --dir to the directory that `keywayctl cluster init` wrote");
   }
   descriptor_ = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (descriptor_ < 0 || flock(descriptor_, LOCK_EX) != 0) ThrowFileError("lock", path);
-  if (mode == Mode::kCreate && !std::filesystem::is_empty(path)) {
+  if (descriptor_ < 0) ThrowFileError("open", path);
+  if (flock(descriptor_, mode == Mode::kOpenAtOnce ? LOCK_EX | LOCK_NB : LOCK_EX) != 0) {
+    if (errno != EWOULDBLOCK) ThrowFileError("lock", path);
     close(descriptor_);
-    throw std::runtime_error(
-        path.string() +
-        " is not empty. Choose another --dir for a new cluster, or use `keywayctl cluster add-host` "
-        "to extend the cluster in it");
+    throw std::runtime_error("another command is using " + path.string() +
+                             ". Nothing was changed. Try again");
+  }
+  if (mode == Mode::kCreate && !HasCluster(path) && !std::filesystem::is_empty(path)) {
+    close(descriptor_);
+    throw std::runtime_error(path.string() + " is not empty. Choose another --dir for a new cluster");
   }
 }
 
@@ -91,24 +99,35 @@ ClusterState ClusterDirectory::Load() const {
   throw std::runtime_error("cannot read " + file + ": " + error);
 }
 
-void ClusterDirectory::Save(ClusterState state) const {
-  state.shared_settings = ReadSharedSettings(path_ / kSharedSettingsFile, state.has_shared_file);
-  const bool uses_defaults = state.shared_settings.empty();
-  if (uses_defaults) state.shared_settings = RenderDefaultSharedSettings(state);
+void ClusterDirectory::LoadSharedSettings(ClusterState* state) const {
+  state->shared_settings = ReadSharedSettings(path_ / kSharedSettingsFile, state->has_shared_file);
+  if (state->shared_settings.empty()) state->shared_settings = RenderDefaultSharedSettings(*state);
+}
+
+ClusterDirectory::Files ClusterDirectory::Render(ClusterState state) const {
+  Files files;
+  if (ReadSharedSettings(path_ / kSharedSettingsFile, state.has_shared_file).empty())
+    files.emplace_back(path_ / kSharedSettingsFile, state.shared_settings);
   state.has_shared_file = true;
-  std::map<std::filesystem::path, RenderedFiles> folders;
+  files.emplace_back(path_ / kClusterStateFile, state.Serialize());
   for (const auto& [name, holder] : state.holders) {
     const std::filesystem::path folder =
         std::filesystem::canonical(path_) / (holder.is_member() ? "members" : "clients") / name;
-    folders[folder] =
-        holder.is_member() ? RenderMemberFiles(state, name) : RenderClientFiles(state, name, folder);
+    for (auto& [file, contents] :
+         holder.is_member() ? RenderMemberFiles(state, name) : RenderClientFiles(state, name, folder)) {
+      files.emplace_back(folder / file, std::move(contents));
+    }
   }
-  if (uses_defaults) ReplaceClusterFile(path_ / kSharedSettingsFile, state.shared_settings);
-  ReplaceClusterFile(path_ / kClusterStateFile, state.Serialize());
-  if (fsync(descriptor_) != 0) ThrowFileError("sync", path_);
-  for (const auto& [folder, files] : folders) {
-    for (const auto& [file, contents] : files) ReplaceClusterFile(folder / file, contents);
+  return files;
+}
+
+bool ClusterDirectory::Write(const Files& files) const {
+  bool has_changed = false;
+  for (const auto& [path, contents] : files) {
+    has_changed |= ReplaceClusterFile(path, contents);
+    if (path.filename() == kClusterStateFile && fsync(descriptor_) != 0) ThrowFileError("sync", path_);
   }
+  return has_changed;
 }
 
 }  // namespace keyway::ctl

@@ -11,7 +11,11 @@
 // Every function throws on failure.
 #pragma once
 
+#include <cstdint>
 #include <filesystem>
+#include <string>
+#include <utility>
+#include <vector>
 
 #include "setup/cluster_state.h"
 
@@ -20,17 +24,26 @@ namespace keyway::ctl {
 // Holds an exclusive lock on the directory, so that a concurrent command cannot undo a revocation.
 class ClusterDirectory {
  public:
-  enum class Mode { kCreate, kOpen };
+  // kCreate needs a directory that is empty, absent or already a cluster's. A second directory needs kOpenAtOnce, which
+  // fails instead of waiting for the lock, because two commands could otherwise wait for each other.
+  enum class Mode : uint8_t { kCreate, kOpen, kOpenAtOnce };
+  using Files = std::vector<std::pair<std::filesystem::path, std::string>>;
 
-  // kCreate needs a directory that is empty or absent.
+  static bool HasCluster(const std::filesystem::path& path);
+
   ClusterDirectory(const std::filesystem::path& path, Mode mode);
   ~ClusterDirectory();
   ClusterDirectory(const ClusterDirectory&) = delete;
   ClusterDirectory& operator=(const ClusterDirectory&) = delete;
 
+  // Returns the state without the shared settings.
   ClusterState Load() const;
-  // Writes nothing if the shared settings are unusable.
-  void Save(ClusterState state) const;
+  // Reads shared.toml into the state. An empty file stands for the default settings.
+  void LoadSharedSettings(ClusterState* state) const;
+  // Returns all files in the order of their writing. It fails if the shared settings are unusable.
+  Files Render(ClusterState state) const;
+  // Returns whether any file has changed.
+  bool Write(const Files& files) const;
 
  private:
   std::filesystem::path path_;

@@ -56,13 +56,13 @@ size_t FindTemplateLine(std::string_view text, const TemplateValues& values, siz
   return line;
 }
 
-std::string FormatHostUrl(const std::string& host, int64_t port, const char* scheme = "https") {
-  const bool is_ipv6 = host.find(':') != std::string::npos;
-  return std::string(scheme)
-      .append(is_ipv6 ? "://[" : "://")
-      .append(host)
-      .append(is_ipv6 ? "]:" : ":")
-      .append(std::to_string(port));
+constexpr std::pair<std::string_view, std::string_view> kTlsOptions[] = {
+    {"cert_file", "server"},     {"key_file", "server-key"},   {"ca_file", "client-ca"},
+    {"crl_file", "client-crl"},  {"peer_cert_file", "peer"},   {"peer_key_file", "peer-key"},
+    {"peer_ca_file", "peer-ca"}, {"peer_crl_file", "peer-crl"}};
+
+std::string LocateTlsFile(const ClusterState& state, std::string_view stem) {
+  return std::format("{}/tls/{}.pem", state.config_dir, stem);
 }
 
 RenderedFiles RenderTlsFiles(const ClusterState& state, const CertificateHolder& member) {
@@ -70,9 +70,10 @@ RenderedFiles RenderTlsFiles(const ClusterState& state, const CertificateHolder&
                          {"tls/server-key.pem", member.client_port.key},
                          {"tls/peer.pem", member.peer_port.certificate},
                          {"tls/peer-key.pem", member.peer_port.key}};
+  const TrustBundle clients = state.CollectClientTrust();
+  files["tls/client-ca.pem"] = clients.cas;
+  files["tls/client-crl.pem"] = clients.crls;
   for (const CaPair& pair : state.cas) {
-    files["tls/client-ca.pem"] += pair.client.certificate;
-    files["tls/client-crl.pem"] += pair.client_crl;
     files["tls/peer-ca.pem"] += pair.peer.certificate;
     files["tls/peer-crl.pem"] += pair.peer_crl;
   }
@@ -134,14 +135,9 @@ std::string RenderRoleOptions(const ClusterState& state, const std::string& name
 }
 
 std::string RenderMemberConfig(const ClusterState& state, const std::string& name) {
-  constexpr std::pair<std::string_view, std::string_view> kTlsOptions[] = {
-      {"cert_file", "server"},     {"key_file", "server-key"},   {"ca_file", "client-ca"},
-      {"crl_file", "client-crl"},  {"peer_cert_file", "peer"},   {"peer_key_file", "peer-key"},
-      {"peer_ca_file", "peer-ca"}, {"peer_crl_file", "peer-crl"}};
   std::vector<std::string> tls_files;
   for (const auto& [option, stem] : kTlsOptions) {
-    tls_files.push_back(std::string(option) + " = " +
-                        QuoteForToml(state.config_dir + "/tls/" + std::string(stem) + ".pem"));
+    tls_files.push_back(std::string(option) + " = " + QuoteForToml(LocateTlsFile(state, stem)));
   }
   // Members with loopback addresses share a machine, so each listens on its own address only.
   const std::string& host = state.holders.at(name).hosts.front();
@@ -186,6 +182,40 @@ std::string QuoteLinesForShell(std::string_view text) {
 
 }  // namespace
 
+std::string FormatHostUrl(const std::string& host, int64_t port, const char* scheme) {
+  return std::format("{}://{}:{}", scheme, host.contains(':') ? "[" + host + "]" : host, port);
+}
+
+std::optional<std::string> FindSharedSetting(const ClusterState& state, std::string_view section,
+                                             std::string_view key) {
+  const auto member =
+      std::ranges::find_if(state.holders, [](const auto& holder) { return holder.second.is_member(); });
+  if (member == state.holders.end()) return std::nullopt;
+  std::vector<ConfigError> errors;
+  const Document config = ParseDocument(RenderMemberConfig(state, member->first), &errors);
+  for (const RawSection& each : config.sections) {
+    const auto value = std::ranges::find(each.values, key, &RawValue::key);
+    if (each.name == section && value != each.values.end()) return value->text;
+  }
+  return std::nullopt;
+}
+
+std::string ExplainOwnTlsOptions(const ClusterState& state, std::initializer_list<std::string_view> options) {
+  const auto normalize = [](const std::filesystem::path& path) { return path.lexically_normal(); };
+  std::vector<std::string> faults;
+  for (const auto& [option, stem] : kTlsOptions) {
+    if (!std::ranges::contains(options, option)) continue;
+    const std::optional<std::string> file = FindSharedSetting(state, "auth", option);
+    if (!file) {
+      faults.push_back(std::format("{} is not set", option));
+    } else if (normalize(*file) != normalize(LocateTlsFile(state, stem))) {
+      faults.push_back(
+          std::format("{} is {}, which the install scripts do not update", option, QuoteForToml(*file)));
+    }
+  }
+  return Joined(faults, ", and ");
+}
+
 std::string RenderDefaultSharedSettings(const ClusterState& state) {
   std::string text(kDefaultSharedSettings);
   if (state.storage_engine == "lmdb") return text;
@@ -206,6 +236,7 @@ RenderedFiles RenderMemberFiles(const ClusterState& state, const std::string& na
                                {"MEMBERS", QuoteLinesForShell(RenderMemberList(state, name))},
                                {"STANDBYS", QuoteLinesForShell(RenderStandbyOption(state, name))},
                                {"UNLISTED_NAMES", QuoteForShell(Joined(ListUnlistedNames(state, name), " "))},
+                               {"AWAITS_RESTORE", state.restored_members.contains(name) ? "yes" : "''"},
                                {"CONFIG", QuoteLinesForShell(config)},
                                {"PUT_TLS_FILES", Joined(puts, "\n  ")}});
   return files;
@@ -215,7 +246,8 @@ RenderedFiles RenderClientFiles(const ClusterState& state, const std::string& na
                                 const std::filesystem::path& directory) {
   const KeyPair& own = state.holders.at(name).client_port;
   RenderedFiles files = {{"cert.pem", own.certificate}, {"key.pem", own.key}};
-  for (const CaPair& pair : state.cas) files["ca.pem"] += pair.client.certificate;
+  // An API server has one CA file for all its stores.
+  files["ca.pem"] = state.CollectServerCas() + state.source.trust.cas;
   std::string endpoints;
   for (const auto& holder : state.holders) {
     if (!holder.second.is_member()) continue;

@@ -4,8 +4,11 @@
 #pragma once
 
 #include <filesystem>
+#include <initializer_list>
 #include <map>
+#include <optional>
 #include <string>
+#include <string_view>
 
 #include "setup/cluster_state.h"
 
@@ -13,6 +16,14 @@ namespace keyway::ctl {
 
 // Maps paths below a holder's directory to their contents.
 using RenderedFiles = std::map<std::string, std::string>;
+
+std::string FormatHostUrl(const std::string& host, int64_t port, const char* scheme = "https");
+
+// Returns the text of an option in the members' keyway.toml, from the first section of this name that has it.
+std::optional<std::string> FindSharedSetting(const ClusterState& state, std::string_view section,
+                                             std::string_view key);
+// Returns a clause about those of these TLS options that do not name the files of the install scripts, or an empty text.
+std::string ExplainOwnTlsOptions(const ClusterState& state, std::initializer_list<std::string_view> options);
 
 // Returns the first contents of shared.toml.
 std::string RenderDefaultSharedSettings(const ClusterState& state);

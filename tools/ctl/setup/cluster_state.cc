@@ -18,10 +18,12 @@ namespace keyway::ctl {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(KeyPair, certificate, key)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CertificateHolder, hosts, client_port, peer_port, issued)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CaPair, client, peer, client_crl, peer_crl)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(TrustBundle, cas, crls)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterLink, path, is_file, trust)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterState, format, token, config_dir, data_dir, client_port, peer_port,
                                    days, cas, signing_ca, crl_number, holders, revoked, probe_port,
                                    read_replicas, has_shared_file, primary_site, sites, leader_priorities,
-                                   storage_engine)
+                                   storage_engine, has_finished_rotation, source, targets, restored_members)
 
 namespace {
 
@@ -57,9 +59,30 @@ void CheckSiteName(const std::string& site) {
 
 }  // namespace
 
+std::string MemberArgument::NameHost(std::string host) {
+  if (!host.contains(':')) return host;
+  std::ranges::replace(host, ':', '-');
+  return "ip-" + host;
+}
+
+MemberArgument MemberArgument::Parse(const std::string& text) {
+  const size_t equals = text.find('=');
+  const bool has_name = equals != std::string::npos;
+  std::vector<std::string> hosts = SplitCommas(has_name ? text.substr(equals + 1) : text);
+  if (hosts.empty()) throw std::runtime_error(QuoteForToml(text) + " has no host. Write HOST or NAME=HOST");
+  std::ranges::transform(hosts, hosts.begin(), NormalizeMemberHost);
+  std::string name = has_name ? text.substr(0, equals) : NameHost(hosts.front());
+  if (!IsPlainName(name) || name.size() > kCommonNameBytesMax) {
+    throw std::runtime_error(
+        "cannot name a member " + QuoteForToml(name) +
+        ". Write NAME=HOST, with a name of up to 64 letters, digits, dots, hyphens and underscores");
+  }
+  return {.name = std::move(name), .has_own_name = has_name, .hosts = std::move(hosts)};
+}
+
 ClusterState ClusterState::Parse(const std::string& json) {
   nlohmann::json document = nlohmann::json::parse(json);
-  if (document.at("format") != kFormat && document.at("format") != kFormatWithSites) {
+  if (document.at("format") < kFormat || document.at("format") > kFormatWithSplit) {
     throw std::runtime_error("it has format " + document.at("format").dump() +
                              ", which needs a newer keywayctl");
   }
@@ -70,6 +93,10 @@ ClusterState ClusterState::Parse(const std::string& json) {
   document.emplace("sites", nlohmann::json::object());
   document.emplace("leader_priorities", nlohmann::json::object());
   document.emplace("storage_engine", "lmdb");
+  document.emplace("has_finished_rotation", false);
+  document.emplace("source", ClusterLink());
+  document.emplace("targets", nlohmann::json::array());
+  document.emplace("restored_members", nlohmann::json::array());
   auto state = document.get<ClusterState>();
   if (state.signing_ca >= state.cas.size()) throw std::runtime_error("it has no CA");
   return state;
@@ -78,6 +105,8 @@ ClusterState ClusterState::Parse(const std::string& json) {
 std::string ClusterState::Serialize() const {
   nlohmann::json document = *this;
   document["format"] = sites.empty() && leader_priorities.empty() ? kFormat : kFormatWithSites;
+  if (!source.path.empty() || !targets.empty() || !restored_members.empty())
+    document["format"] = kFormatWithSplit;
   return document.dump(1) + "\n";
 }
 
@@ -107,7 +136,7 @@ void ClusterState::SetLeaderPriority(const std::string& argument) {
         QuoteForToml(argument));
   }
   const std::string name = argument.substr(0, equals);
-  if (!FindHolder(name).is_member()) throw std::runtime_error(name + " is a client, and cannot lead");
+  if (!GetHolder(name).is_member()) throw std::runtime_error(name + " is a client, and cannot lead");
   leader_priorities[name] = priority;
   if (priority == 0) leader_priorities.erase(name);
 }
@@ -121,6 +150,42 @@ bool ClusterState::IsVoter(const std::string& name) const {
 size_t ClusterState::CountVoters() const {
   return static_cast<size_t>(
       std::ranges::count_if(holders, [this](const auto& holder) { return IsVoter(holder.first); }));
+}
+
+bool ClusterState::HasClient(const std::string& name) const {
+  return holders.contains(name) && !holders.at(name).is_member();
+}
+
+bool ClusterState::HasMember(const MemberArgument& member, const std::string& site,
+                             bool is_read_replica) const {
+  const std::string& name = member.name;
+  return holders.contains(name) && holders.at(name).hosts == member.hosts &&
+         (site.empty() || (sites.contains(name) && sites.at(name) == site)) &&
+         read_replicas.contains(name) == is_read_replica;
+}
+
+bool ClusterState::IsRevoked(const std::string& name) const {
+  return !holders.contains(name) && std::ranges::any_of(revoked, [&](const std::string& certificate) {
+    return ReadCertificateFacts(certificate).common_name == name;
+  });
+}
+
+int ClusterState::GetRotationStep() const {
+  if (cas.size() == 1) return has_finished_rotation ? 3 : 0;
+  return signing_ca == 0 ? 1 : 2;
+}
+
+TrustBundle ClusterState::CollectClientTrust() const {
+  TrustBundle trust;
+  for (const CaPair& pair : cas) trust += {.cas = pair.client.certificate, .crls = pair.client_crl};
+  return trust += source.trust;
+}
+
+std::string ClusterState::CollectServerCas() const {
+  std::string pem;
+  for (const CaPair& pair : cas) pem += pair.client.certificate;
+  for (const ClusterLink& target : targets) pem += target.trust.cas;
+  return pem;
 }
 
 void ClusterState::AddCas() {
@@ -138,27 +203,12 @@ void ClusterState::IssueCrls() {
   }
 }
 
-std::string ClusterState::AddMember(const std::string& argument, const std::string& site) {
+void ClusterState::AddMember(const MemberArgument& member, const std::string& site) {
   CheckSiteName(site);
   if (!site.empty() && primary_site.empty()) {
     throw std::runtime_error("the existing members have no site name. Name their site with --primary-site");
   }
-  const size_t equals = argument.find('=');
-  const bool has_name = equals != std::string::npos;
-  std::vector<std::string> hosts = SplitCommas(has_name ? argument.substr(equals + 1) : argument);
-  if (hosts.empty())
-    throw std::runtime_error(QuoteForToml(argument) + " has no host. Write HOST or NAME=HOST");
-  std::ranges::transform(hosts, hosts.begin(), NormalizeMemberHost);
-  std::string name = has_name ? argument.substr(0, equals) : hosts.front();
-  if (!has_name && name.find(':') != std::string::npos) {
-    std::ranges::replace(name, ':', '-');
-    name.insert(0, "ip-");
-  }
-  if (!IsPlainName(name) || name.size() > kCommonNameBytesMax) {
-    throw std::runtime_error(
-        "cannot name a member " + QuoteForToml(name) +
-        ". Write NAME=HOST, with a name of up to 64 letters, digits, dots, hyphens and underscores");
-  }
+  const auto& [name, has_own_name, hosts] = member;
   for (const auto& [other, holder] : holders) {
     if (holder.is_member() && holder.hosts.front() == hosts.front()) {
       throw std::runtime_error(
@@ -166,9 +216,17 @@ std::string ClusterState::AddMember(const std::string& argument, const std::stri
           ". Each member needs its own host, such as 127.0.0.1 and 127.0.0.2 on one machine");
     }
   }
-  AddHolder(name, std::move(hosts));
+  AddHolder(name, hosts);
   if (!primary_site.empty()) sites[name] = site.empty() ? primary_site : site;
-  return name;
+}
+
+void ClusterState::ReplaceMember(const std::string& name, const MemberArgument& replacement) {
+  const ClusterState before = *this;
+  Revoke(name);
+  AddMember(replacement, before.sites.contains(name) ? before.sites.at(name) : "");
+  if (before.read_replicas.contains(name)) read_replicas.insert(replacement.name);
+  if (before.leader_priorities.contains(name))
+    leader_priorities[replacement.name] = before.leader_priorities.at(name);
 }
 
 void ClusterState::AddClient(const std::string& name) {
@@ -192,25 +250,28 @@ void ClusterState::AddHolder(const std::string& name, std::vector<std::string> h
   Renew(name);
 }
 
-CertificateHolder& ClusterState::FindHolder(const std::string& name) {
+const CertificateHolder& ClusterState::GetHolder(const std::string& name) const {
   const auto found = holders.find(name);
   if (found != holders.end()) return found->second;
   std::string names;
   for (const auto& holder : holders) names.append(names.empty() ? "" : ", ").append(holder.first);
-  throw std::runtime_error("no member or client is named " + QuoteForToml(name) +
-                           ". The names are: " + names);
+  throw std::runtime_error(
+      "no member or client is named " + QuoteForToml(name) + ". The names are: " + names +
+      (source.path.empty() ? "" : ". For a client of the source, use the source's --dir"));
 }
 
 void ClusterState::Renew(const std::string& name) {
-  CertificateHolder& holder = FindHolder(name);
+  CertificateHolder holder = GetHolder(name);
   const CaPair& ca = cas[signing_ca];
   // A member's certificate from the client CA lacks clientAuth, so it cannot log in as a user.
   holder.client_port = IssueCertificate(
       ca.client, {name, holder.is_member() ? "serverAuth" : "clientAuth", holder.hosts, days});
   holder.issued.push_back(holder.client_port.certificate);
-  if (!holder.is_member()) return;
-  holder.peer_port = IssueCertificate(ca.peer, {name, "serverAuth,clientAuth", holder.hosts, days});
-  holder.issued.push_back(holder.peer_port.certificate);
+  if (holder.is_member()) {
+    holder.peer_port = IssueCertificate(ca.peer, {name, "serverAuth,clientAuth", holder.hosts, days});
+    holder.issued.push_back(holder.peer_port.certificate);
+  }
+  holders.at(name) = std::move(holder);
 }
 
 void ClusterState::RenewAll() {
@@ -218,28 +279,27 @@ void ClusterState::RenewAll() {
 }
 
 void ClusterState::Revoke(const std::string& name) {
-  const CertificateHolder& holder = FindHolder(name);
+  const CertificateHolder& holder = GetHolder(name);
   revoked.insert(revoked.end(), holder.issued.begin(), holder.issued.end());
   read_replicas.erase(name);
+  restored_members.erase(name);
   sites.erase(name);
   leader_priorities.erase(name);
   holders.erase(name);
   IssueCrls();
 }
 
-int ClusterState::RotateCas() {
+void ClusterState::RotateCas() {
   if (cas.size() == 1) {
     AddCas();
-    return 1;
-  }
-  if (signing_ca == 0) {
+  } else if (signing_ca == 0) {
     signing_ca = 1;
     RenewAll();
-    return 2;
+  } else {
+    cas.erase(cas.begin());
+    signing_ca = 0;
+    has_finished_rotation = true;
   }
-  cas.erase(cas.begin());
-  signing_ca = 0;
-  return 3;
 }
 
 }  // namespace keyway::ctl

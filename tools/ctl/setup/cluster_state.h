@@ -31,9 +31,29 @@ struct CaPair {
   std::string client_crl, peer_crl;
 };
 
+// The other side of a split. The certificates are a copy, so that either directory works without the other.
+struct ClusterLink {
+  std::string path;      // Relative to this cluster's directory. It is empty if there is no link.
+  bool is_file = false;  // A PEM file stands for a source that `cluster init` has not set up.
+  // Of a source: what its members accept from clients. Of a target: the CAs of its servers and of its targets' servers.
+  TrustBundle trust;
+};
+
+// The argument [NAME=]HOST[,HOST...].
+struct MemberArgument {
+  static MemberArgument Parse(const std::string& text);
+  // Returns the name that a member at this host gets by default.
+  static std::string NameHost(std::string host);
+
+  std::string name;
+  bool has_own_name = false;  // Otherwise the name comes from the first host.
+  std::vector<std::string> hosts;
+};
+
 struct ClusterState {
   // A file with sites or priorities has format 2, because an earlier keywayctl would make voters of its standby members.
-  static constexpr int64_t kFormat = 1, kFormatWithSites = 2;
+  // A file of a split has format 3, because an earlier keywayctl would drop the other side's CAs.
+  static constexpr int64_t kFormat = 1, kFormatWithSites = 2, kFormatWithSplit = 3;
 
   int64_t format = kFormat;
   std::string token;
@@ -52,6 +72,12 @@ struct ClusterState {
   std::map<std::string, int64_t> leader_priorities;
   bool has_shared_file = false;         // The directory must contain shared.toml.
   std::string storage_engine = "lmdb";  // It applies to the default shared settings only.
+  // Release 0.8.0 did not write these either.
+  bool has_finished_rotation = false;
+  ClusterLink source;
+  std::vector<ClusterLink> targets;
+  // The first members of a split's target. Their scripts do not start them.
+  std::set<std::string> restored_members;
 
   std::string shared_settings;  // The template of every member's keyway.toml.
 
@@ -61,10 +87,25 @@ struct ClusterState {
   bool IsStandby(const std::string& name) const;
   bool IsVoter(const std::string& name) const;
   size_t CountVoters() const;
+  bool HasClient(const std::string& name) const;
+  // Returns whether exactly this member exists. An empty `site` matches every site.
+  bool HasMember(const MemberArgument& member, const std::string& site, bool is_read_replica) const;
+  // Returns whether the name is revoked, and has not been used again.
+  bool IsRevoked(const std::string& name) const;
+  const CertificateHolder& GetHolder(const std::string& name) const;
+  // Returns the last step of the current rotation, 3 after a finished one, and 0 if none is known.
+  int GetRotationStep() const;
+
+  // Returns what the members accept from clients: the certificates of this cluster and of its sources.
+  TrustBundle CollectClientTrust() const;
+  // Returns the CAs of this cluster's servers, and of those of its targets.
+  std::string CollectServerCas() const;
 
   void AddCas();
-  // `argument` is [NAME=]HOST[,HOST...]. An empty `site` stands for the primary one. Returns the name.
-  std::string AddMember(const std::string& argument, const std::string& site = "");
+  // An empty `site` stands for the primary one.
+  void AddMember(const MemberArgument& member, const std::string& site = "");
+  // Revokes the member `name`, and adds one with its site, role and priority.
+  void ReplaceMember(const std::string& name, const MemberArgument& replacement);
   // Names the site of all members if they have none. Otherwise `site` must be one of their sites.
   void SetPrimarySite(const std::string& site);
   // `argument` is NAME=PRIORITY.
@@ -74,12 +115,11 @@ struct ClusterState {
   void RenewAll();
   // Revokes every certificate that was issued to `name`, and forgets the holder.
   void Revoke(const std::string& name);
-  // Takes the next of the three steps of a CA rotation, and returns its number.
-  int RotateCas();
+  // Takes the next of the three steps of a CA rotation.
+  void RotateCas();
 
  private:
   void AddHolder(const std::string& name, std::vector<std::string> hosts);
-  CertificateHolder& FindHolder(const std::string& name);
   void IssueCrls();
 };
 

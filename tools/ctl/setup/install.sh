@@ -12,6 +12,9 @@
 # A later run updates the certificates, the member list, the site and role, and the shared settings. It never changes the
 # engine or the directory of an existing store. This file contains private keys.
 #
+# The last line of the output is "Result: changed", "Result: unchanged" or, with a status other than 0, "Result: not
+# applied". The line "Restart needed: yes" precedes it while the running member has older settings.
+#
 # The script arrives on the shell's standard input. Only its last line changes the machine, so a transfer that is cut
 # short changes nothing.
 set -eu
@@ -26,10 +29,16 @@ unlisted_names=@UNLISTED_NAMES@
 # The line of [cluster] standby_peer_urls. It is empty if this member needs none.
 standbys=@STANDBYS@
 shared_config=@CONFIG@
+# It is not empty for the first members of a split's target, which must not start before their restore.
+awaits_restore=@AWAITS_RESTORE@
 
 config=$config_dir/keyway.toml
 # The last shared settings that this machine had. A difference from this file is a local edit.
 baseline=$config_dir/keyway.toml.shared
+# The run of the service that has older settings than keyway.toml.
+outdated_run=$config_dir/keyway.toml.restart
+result=unchanged
+unapplied=
 invalid_settings_hint="Follow the advice above, copy a missing file to this machine, install a missing plugin's \
 package, or correct shared.toml and run \`keywayctl cluster update\`. Then run this script again."
 
@@ -41,9 +50,36 @@ stage() {
   { printf '%s\n' "$2" > "$1.new" && chgrp keyway "$1.new"; } || fail "cannot write $1.new."
 }
 
-put() {
+# Writes the text $2 to the file $1.
+replace() {
   stage "$1" "$2"
   mv "$1.new" "$1"
+}
+
+# Does the same if the file has other contents, and counts that as a change.
+put() {
+  [ "$(cat "$1" 2> /dev/null)" != "$2" ] || return 0
+  replace "$1" "$2"
+  result=changed
+}
+
+identify_run() { systemctl show --property=InvocationID --value keyway; }
+
+needs_restart() {
+  [ -e "$outdated_run" ] && systemctl is-active --quiet keyway && [ "$(cat "$outdated_run")" = "$(identify_run)" ]
+}
+
+# The run is noted first, so that an interrupted script cannot hide the need for a restart.
+put_config_for_restart() {
+  earlier_run=$(cat "$outdated_run" 2> /dev/null) || earlier_run=none
+  replace "$outdated_run" "$(identify_run)"
+  put_config "$1" || { replace "$outdated_run" "$earlier_run" && return 1; }
+}
+
+report_result() {
+  if [ "$1" -ne 0 ]; then result="not applied"; fi
+  if needs_restart; then echo "Restart needed: yes"; fi
+  echo "Result: $result"
 }
 
 # Writes the certificates and keys into the folder tls of the directory $1.
@@ -59,7 +95,8 @@ put_config() {
     return 1
   fi
   [ ! -e "$config" ] || cp -p "$config" "$config.previous" || fail "cannot write $config.previous."
-  mv "$config.new" "$config"
+  mv "$config.new" "$config" || fail "cannot write $config."
+  result=changed
 }
 
 is_set() { grep -sF "\"$2\"" "$config" | grep -q "^[[:space:]]*$1[[:space:]]*="; }
@@ -164,6 +201,13 @@ list_settings() {
 
 have_same_settings() { [ "$(list_settings "$1")" = "$(list_settings "$2")" ]; }
 
+# Succeeds if the configuration $3 has every change that leads from the configuration $1 to $2.
+has_changes() {
+  { list_settings "$1" | sed 's/^/1 /'; list_settings "$2" | sed 's/^/2 /'; list_settings "$3" | sed 's/^/3 /'; } | awk '
+    { setting = substr($0, 3); has[$1, setting] = 1; all[setting] = 1 }
+    END { for (setting in all) if (has[1, setting] != has[2, setting] && has[2, setting] != has[3, setting]) exit 1 }'
+}
+
 report_edits() {
   warn "$config was edited, and differs from the shared settings. A replacement machine would get the shared ones."
   list_settings "$wanted" > "$config.new"
@@ -183,6 +227,7 @@ update_config() {
       warn "cannot update [cluster.members] in $config. Edit it by hand, so that it lists these members:
 $members${standbys:+
 Also set this option in [cluster]: $standbys}"
+      unapplied="the member list was not updated."
     fi
   fi
   current=$(printf '%s\n' "$listed" | print_with_current_roles)
@@ -192,20 +237,25 @@ Also set this option in [cluster]: $standbys}"
   [ "$wanted" = "$shared_config" ] ||
     echo "Kept this member's section [storage], which names another engine or directory than shared.toml."
   if have_same_settings "$listed" "$wanted"; then
-    put "$baseline" "$shared_config"
+    replace "$baseline" "$shared_config"
   elif [ "$option" = --discard-edits ] || have_same_settings "$current" "$wanted" ||
     { [ -n "$earlier" ] && have_same_settings "$current" "$(print_with_own_store "$earlier")"; }; then
-    put_config "$wanted" || fail "the shared settings were not installed. $invalid_settings_hint"
-    put "$baseline" "$shared_config"
+    put_config_for_restart "$wanted" || fail "the shared settings were not installed. $invalid_settings_hint"
+    replace "$baseline" "$shared_config"
     echo "Updated the settings. To apply them, restart one member at a time: systemctl restart keyway"
   else
     if [ "$current" != "$listed" ]; then
-      put_config "$current" || fail "the member's site and role were not installed. Correct $config, and run this" \
-        "script again."
-      [ -z "$earlier" ] || put "$baseline" "$earlier"
+      put_config_for_restart "$current" || fail "the member's site and role were not installed. Correct $config," \
+        "and run this script again."
+      [ -z "$earlier" ] || replace "$baseline" "$earlier"
       echo "Updated the site and role. To apply them, restart one member at a time: systemctl restart keyway"
     fi
     report_edits
+    if [ -n "$earlier" ] && has_changes "$(print_with_own_store "$earlier")" "$wanted" "$current"; then
+      replace "$baseline" "$shared_config"
+    else
+      unapplied="the new shared settings were not installed, because they would discard these edits."
+    fi
   fi
 }
 
@@ -313,7 +363,13 @@ check_machine() {
   fi
 }
 
+report_stopped_service() {
+  echo "The service is not running.${awaits_restore:+ Restore the data of the split first, unless other members have it.}" \
+    "Start it with: systemctl start keyway"
+}
+
 install_member() {
+  trap 'report_result $?' EXIT
   option=${1:-}
   case $option in '' | --replace | --discard-edits) ;; *) fail "$option is not --replace or --discard-edits." ;; esac
   check_machine
@@ -337,14 +393,21 @@ install_member() {
   (umask 022 && mkdir -p "$config_dir/tls")
   put_tls_files "$config_dir"
   if [ -z "$is_new" ]; then
-    printf 'Updated the certificates of %s.\n' "$name"
+    [ "$result" = unchanged ] || printf 'Updated the certificates of %s.\n' "$name"
     update_config
-    systemctl is-active --quiet keyway || echo "The service is not running. Start it with: systemctl start keyway"
+    systemctl is-active --quiet keyway || report_stopped_service
+    [ -z "$unapplied" ] || fail "$unapplied"
     return
   fi
   put_config "$shared_config" || fail "the member was not started. $invalid_settings_hint"
-  put "$baseline" "$shared_config"
+  replace "$baseline" "$shared_config"
+  rm -f "$outdated_run"
   systemctl enable --quiet keyway
+  if [ -n "$awaits_restore" ]; then
+    printf 'Installed the member %s.\n' "$name"
+    report_stopped_service
+    return
+  fi
   systemctl start --no-block keyway
   printf 'Started the member %s.\n' "$name"
 }

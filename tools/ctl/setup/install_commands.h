@@ -1,0 +1,17 @@
+// SPDX-License-Identifier: Apache-2.0
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "setup/linked_clusters.h"
+
+namespace keyway::ctl {
+
+// Prints the install commands of the members in `names`, or of all members if `names` is empty. It also adds them to the
+// JSON result, as the list "install".
+void PrintInstallCommands(const OpenCluster& cluster, const std::vector<std::string>& names = {});
+// Prints those of all members of the own cluster and of its targets.
+void PrintInstallCommandsWithTargets(LinkedClusters* clusters);
+
+}  // namespace keyway::ctl
