@@ -242,7 +242,7 @@ def test_members_are_restarted_replaced_moved_added_and_removed(setup: Setup) ->
     wait_for_voter(setup, second)
 
     if is_auto:
-        for command in read_commands("docs/start/cluster.md#Add or replace a machine"):
+        for command in read_commands("docs/start/cluster.md#Add a machine"):
             setup.admin.check(command)
         setup.start(setup.spare)
     else:

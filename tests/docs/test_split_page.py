@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 from page import Page
-from setups import BACKUP_PAGE, Certificates, Host, Setup
+from setups import Certificates, Host, Setup
 
 from harness import paths, peers
 from harness.cluster import DIE_WITH_PARENT, wait_until
@@ -92,24 +92,13 @@ class Operator:
 
         return str(wait_until(command, attempt, interval=0.2)[0])
 
-    def prepare_target(self, source_ca: str = "keyway-cluster/clients/root/ca.pem") -> None:
-        for host in self.hosts:
-            host.config.parent.mkdir(parents=True, exist_ok=True)
+    def prepare_target(self, source: str = "keyway-cluster") -> None:
         self.begin("Prepare the target")
-        self.follow("keywayctl cluster init")
-        self.follow("cat", {"keyway-cluster/clients/root/ca.pem": source_ca})
-        example = read_blocks("docs/operate/tls.md#Use certificates from your own CA", "toml")[0]
-        options = "".join(re.findall(r"(?m)^\w+_file = .*\n", example))
-        assert options.count("\n") == 8
-        options = re.sub(r"(?m)^ca_file = .*\n", read_blocks(PAGE, "toml")[0], options)
-        backup = read_blocks(BACKUP_PAGE, "toml")[0]
-        backup = backup.replace("/var/backups/keyway", str(self.folder / "target-backups"))
-        shared = self.folder / "target/shared.toml"
-        shared.write_text(shared.read_text().replace("@TLS_FILES@", options) + backup)
+        backups = str(self.folder / "target-backups")
+        self.follow("keywayctl cluster init", {"keyway-cluster": source, "/var/backups/keyway-target": backups})
         self.admin.loaded += self.admin.localize(self.page.take("TARGETS=")) + "\n"
-        self.follow("keywayctl cluster update")
-        self.follow(EACH_HOST + "scp")
         self.follow(EACH_HOST + "ssh")
+        assert [host.server for host in self.hosts] == [None] * 3
 
     def save(self, file: str) -> None:
         self.follow(f"keywayctl snapshot save {file}")
@@ -125,12 +114,12 @@ class Operator:
         line, revision = re.findall(r"(Keys: .* at revision (\d+)\n)", restore_output)[0]
         assert self.follow("keywayctl prefix checksum", {"--rev 219": f"--rev {revision}"}) == line
         self.follow(EACH_HOST + "ssh root@$host systemctl start")
-        self.repeat(self.page.take(f"({ON_TARGET}"))
+        self.follow(f"({ON_TARGET}")
 
     def finish(self) -> None:
         self.repeat("keywayctl snapshot verify target-backups")
-        purged = self.follow("keywayctl prefix purge", {"purge": "purge --yes"})
-        assert "All 3 members have applied" in purged
+        purged = self.follow("keywayctl prefix purge", {"purge": "purge --yes", ":2379": f":{self.admin.client_port}"})
+        assert "The target has the copy" in purged and "All 3 members have applied" in purged
         self.page.check_all_were_taken()
 
     def list_target_urls(self) -> str:
@@ -248,7 +237,7 @@ def make_source_flags(source: Setup, hosts: list[Host]) -> dict[str, str]:
 
 
 def make_moved_flags(source: Setup) -> dict[str, str]:
-    text = source.localize(read_blocks(PAGE, "text")[0]).replace("/etc/kubernetes/pki", str(source.folder))
+    text = source.localize(read_blocks(PAGE, "text")[0])
     return make_source_flags(source, source.hosts) | dict(line.split("=", 1) for line in text.split())
 
 
@@ -411,7 +400,7 @@ def test_a_tenant_moves_after_a_compaction_and_a_way_back(source: Setup, make_op
     operator.follow(EACH_HOST)
     operator.follow("keywayctl prefix reopen", {"reopen": "reopen --yes"})
     assert run_as("blue", "put /blue/pods/c 3") == "OK\n"
-    operator.admin.check(read_commands(f"{PAGE}#Prepare the target")[-1])
+    operator.follow(EACH_HOST + "ssh root@$host 'find")
     shutil.rmtree(source.folder / "target-backups", ignore_errors=True)
 
     operator.begin("Move a resource type")
@@ -425,7 +414,7 @@ def test_a_tenant_moves_after_a_compaction_and_a_way_back(source: Setup, make_op
     operator.follow("keywayctl prefix list")
     operator.finish()
 
-    on_target = f"--endpoints {operator.list_target_urls()} --cacert both-cas.pem"
+    on_target = f"--endpoints {operator.list_target_urls()}"
     assert run_as("blue", f"get /blue/ --prefix --print-value-only {on_target}").split() == ["1", "2", "3"]
     assert run_as("blue", f"put /blue/pods/d 4 {on_target}") == "OK\n"
     assert "permission denied" in run_as("green", f"put /green/pods/c 3 {on_target}")
@@ -468,6 +457,7 @@ def test_the_pods_move_from_etcd(
 
     left = [pair.key for pair in etcd.client.prefix(b"/")]
     assert left == [b"/registry/pods/~moved", b"/registry/podtemplates/default/a"]
-    read = f"keywayctl get / --prefix -w json --endpoints {operator.list_target_urls()} --cacert both-cas.pem"
+    read = f"keywayctl get / --prefix -w json --endpoints {operator.list_target_urls()}"
+    read += " --cacert target/clients/root/ca.pem"
     moved = json.loads(operator.admin.check(read))["kvs"]
     assert [pair["mod_revision"] for pair in moved] == [pod.mod_revision for pod in pods]

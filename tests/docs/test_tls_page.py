@@ -60,7 +60,7 @@ def test_six_commands_start_a_cluster_with_tls_and_users(admin):
     with (admin.folder / "keyway-cluster/shared.toml").open("a") as shared:
         shared.write('[limits]\nquota_bytes = "3GiB"\n')
     follow(admin, f"{START}#Change the settings")
-    follow(admin, f"{START}#Add or replace a machine")
+    follow(admin, f"{START}#Add a machine")
     assert all("3GiB" in (admin.host(number) / "etc/keyway.toml").read_text() for number in range(1, 5))
     wait_until(
         "there are four voters",
@@ -86,6 +86,68 @@ def test_a_read_replica_joins_and_doctor_finds_a_skipped_revocation(admin):
     wait_until("doctor names the member", lambda: finding in admin.run("keywayctl doctor").stdout)
     admin.check(install(3))
     wait_until("doctor finds equal CRLs", lambda: "CRL" not in admin.run("keywayctl doctor").stdout)
+
+
+@pytest.mark.slow
+def test_a_dead_machine_is_replaced_at_a_new_address(admin):
+    follow(admin, f"{START}#Steps")
+    admin.check("keywayctl put kept value")
+    replace = manual.read_commands(f"{START}#Replace a dead machine")[0]
+    running = admin.run(replace)
+    assert running.returncode == 1 and "is running" in running.stdout, running.stdout
+
+    dead = next(node for node in admin.cluster if node.number == 3)
+    (admin.host(3) / "systemctl.log").unlink()
+    dead.kill()
+    follow(admin, f"{START}#Replace a dead machine")
+
+    wait_until("three voters", lambda: admin.run("keywayctl member list").stdout.count(", false") == 3)
+    members = admin.check("keywayctl member list")
+    assert "127.0.0.4" in members and "127.0.0.3" not in members
+    assert "value" in admin.check(f"keywayctl --endpoints https://10.0.0.4:{admin.client_port} get kept")
+    assert admin.check(replace).endswith("Result: unchanged\n")
+    assert admin.check("keywayctl member list") == members
+    assert "127.0.0.3, peer, revoked" in admin.check("keywayctl cluster certificates -w simple")
+
+
+@pytest.mark.slow
+def test_a_split_stays_reachable_and_closed_to_revoked_clients(admin):
+    install = "ssh root@10.0.0.1 sh < keyway-cluster/members/10.0.0.1/install.sh"
+    install_target = "ssh root@10.0.0.2 sh < target/members/10.0.0.2/install.sh"
+    admin.check("keywayctl cluster init 10.0.0.1; keywayctl cluster add-client app")
+    admin.check("keywayctl cluster init 10.0.0.2 --dir target --split-from keyway-cluster")
+    admin.check(f"{install}; {install_target}; ssh root@10.0.0.2 systemctl start keyway")
+
+    def connects(client, number):
+        endpoint = f"https://10.0.0.{number}:{admin.client_port}"
+        return admin.run(f"(. {client}/env; keywayctl --endpoints {endpoint} member list)").returncode == 0
+
+    def check_roots():
+        assert connects("keyway-cluster/clients/root", 1) and connects("keyway-cluster/clients/root", 2)
+        assert connects("target/clients/root", 2) and not connects("target/clients/root", 1)
+
+    wait_until("both clusters", lambda: all(connects("keyway-cluster/clients/root", n) for n in (1, 2)))
+    check_roots()
+    shutil.copytree(admin.folder / "keyway-cluster/clients/root", admin.folder / "first")
+    assert "target/members" in admin.check("keywayctl cluster revoke app")
+    admin.check(f"{install}; {install_target}")
+    target = next(node for node in admin.cluster if node.number == 2)
+    wait_until("the revocation", lambda: not connects("keyway-cluster/clients/app", 2) and "revoked" in target.log())
+
+    for folder, laggard in (("keyway-cluster", "127.0.0.1"), ("target", "127.0.0.2")):
+        for step in (1, 2, 3):
+            rotate = f"keywayctl cluster rotate-ca --dir {folder} --step {step}"
+            assert admin.check(rotate).endswith("Result: changed\n")
+            assert admin.check(rotate).endswith("Result: unchanged\n")
+            check_roots()
+            if step < 3:
+                early = admin.run(f"{rotate[:-1]}{step + 1} --yes --command-timeout 3s")
+                assert early.returncode == 1 and "would lock out" in early.stdout, early.stdout
+                assert laggard in early.stdout
+            admin.check(f"{install}; {install_target}")
+    old_root = f"--cert first/cert.pem --key first/key.pem --endpoints https://10.0.0.2:{admin.client_port}"
+    assert admin.run(f"(. target/clients/root/env; keywayctl {old_root} member list)").returncode != 0
+    check_roots()
 
 
 @pytest.mark.slow

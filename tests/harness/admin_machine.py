@@ -15,7 +15,8 @@ STAND_INS = {
     'relocate() { sed "s|/etc/keyway|$HOST_ROOT/etc|g; s|/var/lib/keyway|$HOST_ROOT/data|g"; }\n'
     'relocate | sh -c "$(echo "$*" | relocate)"',
     "scp": 'ssh "${2%%:*}" cp "$PWD/$1" "$(echo "${2#*:}" | grep . || echo .)" < /dev/null',
-    "systemctl": 'echo "$1" >> "$HOST_ROOT/systemctl.log"',
+    # The number of starts identifies a run of the service.
+    "systemctl": 'echo "$1" >> "$HOST_ROOT/systemctl.log"\n[ "$1" != show ] || grep -c start "$HOST_ROOT/systemctl.log" || true',
     "chgrp": "",
     "chown": "",
 }

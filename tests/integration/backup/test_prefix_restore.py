@@ -97,6 +97,49 @@ def test_three_members_get_the_closed_prefix_from_an_increment_without_a_new_rev
     target.hashes_agree()
 
 
+@pytest.mark.slow
+def test_a_purge_needs_a_current_copy(source: Any, make_target: Factory, tmp_path: pathlib.Path) -> None:
+    def purge(target: Any, prefix: str = PODS, code: int = 1) -> str:
+        done = run_ctl(source, "prefix", "purge", prefix, "--yes", f"--target={target.endpoint}", code=code)
+        return str(done.stdout + done.stderr)
+
+    def copy(name: str, *flags: str) -> Any:
+        target = make_target(name=name, encryption="0").one
+        restore(target, save(source, tmp_path / f"{name}.db"), *flags)
+        return target.start()
+
+    def use(target: Any, folder: bytes = b"/pods/") -> None:
+        target.client.put(folder + b"a", b"changed")
+        deleted = target.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=folder + b"leased"))
+        ctl("compaction", deleted.header.revision, node=target)
+
+    fill(source)
+    source.client.put(b"/pods/only/a", b"v")
+    ctl("prefix", "close", PODS, node=source)
+    outdated = copy("outdated", COPY)
+    ctl("prefix", "reopen", PODS, "--yes", node=source)
+    source.client.put(b"/pods/a", b"late")
+    unproven = copy("unproven", "--prefix=/podsets/", STOPPED)
+    ctl("prefix", "close", PODS, "/podsets/", node=source)
+    partial, current = copy("partial", "--prefix=/pods/only/"), copy("current", COPY)
+
+    assert "--no-copy" in run_ctl(source, "prefix", "purge", PODS, "--yes", code=BAD_ARGUMENTS).stderr
+    assert "closed at --target too" in purge(source)
+    assert "has no key under it" in purge(unproven)
+    assert "2 of 3 keys are missing or differ" in purge(partial)
+    assert "1 of 3 keys are missing or differ on the target, such as /pods/a" in purge(outdated)
+    use(outdated)
+    assert "2 of 3 keys" in purge(outdated)
+    current.kill()
+    assert "cannot read from the target" in purge(current, code=2)
+    assert f"{PODS}, closed" in ctl("prefix", "list", "-w", "simple", node=source)
+
+    use(current.start())
+    assert "1 unchanged, 1 changed there since, and 1 deleted there since" in purge(current, code=0)
+    unproven.client.put(b"/podsets/leased", b"changed")
+    assert "Purged 1 key" in purge(unproven, "/podsets/", code=0)
+
+
 def test_a_snapshot_of_etcd_needs_the_statement_and_a_copy_can_be_split_again(
     make_cluster: Factory, make_target: Factory, need: Factory, tmp_path: pathlib.Path
 ) -> None:
@@ -282,7 +325,7 @@ def test_a_continuous_backup_proves_only_the_last_closing(
     wait_until("the second closing", lambda: (preview(folder) or first)["keys"] == len(pods))
     assert preview(folder, f"--revision={first_revision}") is None and preview(folder, *same_time) is None
 
-    ctl("prefix", "purge", PODS, "--yes", node=source)
+    ctl("prefix", "purge", PODS, "--no-copy", "--yes", node=source)
     wait_until("the upload of the purge", lambda: preview(folder) is None)
     assert "was purged" in restore(targets[1], folder, COPY, STOPPED, code=BAD_INPUT)
     assert "Complete" in restore(targets[1], folder, COPY, f"--revision={revision}")

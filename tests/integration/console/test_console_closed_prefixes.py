@@ -46,7 +46,7 @@ def node(label: str) -> Iterator[Any]:
         add_reader(cluster.one.client, "reader", b"/moved/")
         require_login(cluster.one.client)
         run_ctl(cluster.one, ROOT, "prefix", "close", "/moved/", f"/{MARKUP}/")
-        run_ctl(cluster.one, ROOT, "prefix", "purge", "--yes", f"/{MARKUP}/")
+        run_ctl(cluster.one, ROOT, "prefix", "purge", "--no-copy", "--yes", f"/{MARKUP}/")
         yield cluster.one
 
 

@@ -146,9 +146,17 @@ def test_refused_commands_change_nothing(admin):
     before = read_files(admin.folder / "keyway-cluster")
 
     for command, message in [
-        ("init a b c", "is not empty"),
+        ("init a b d", "no member d"),
+        ("init a b c --days 9", "another value of --days"),
+        ("init a b c --dir keyway-cluster/clients", "is not empty"),
+        ("add-host a=d", "exists already"),
+        ("add-host a --read-replica", "already belongs"),
+        ("replace-host typo d", "The names are"),
+        ("replace-host a b", "already belongs"),
+        ("replace-host root d", "is a client"),
+        ("rotate-ca --step 3", "the next step is --step 1"),
         ("revoke a typo", "The names are: b, c, root"),
-        ("add-client new root", "exists already"),
+        ("add-client new a", "exists already"),
         ("add-client ../outside", "cannot name a client"),
         (f"add-client {'x' * 65}", "at most 64 characters"),
         ("rotate-ca --step 2", "the next step is --step 1"),
@@ -188,9 +196,7 @@ def test_the_install_script_keeps_data_and_edits(admin):
     (host / "data/storage").mkdir()
     config = host / "etc/keyway.toml"
     config.write_text(config.read_text() + "# edited\n")
-    assert "Updated the certificates" in admin.check(
-        f"keywayctl cluster add-host d=::1; {INSTALL}; {INSTALL}"
-    )
+    assert "Updated the member list" in admin.check(f"keywayctl cluster add-host d=::1; {INSTALL}; {INSTALL}")
     members = tomllib.loads(config.read_text())["cluster"]["members"]
     assert len(members) == 4 and members["d"] == f"https://[::1]:{admin.peer_port}"
     assert config.read_text().endswith("# edited\n") and (host / "data/storage").is_dir()
@@ -386,14 +392,65 @@ def test_edits_on_a_member_are_reported_and_discarded_only_on_request(admin):
     append(admin.host(1) / "etc/keyway.toml", '[cache]\nbytes = "1GiB"\n')
     append(admin.folder / "keyway-cluster/shared.toml", "[limits]\ntxn_ops_max = 9\n")
 
-    said = admin.check(f"keywayctl cluster update; {INSTALL}")
+    done = admin.run(f"keywayctl cluster update; {INSTALL}")
 
+    said = done.stdout
+    assert done.returncode == 1 and said.endswith("Result: not applied\n")
     assert 'only on this machine: [cache] bytes = "1GiB"' in said
     assert "only in shared.toml:  [limits] txn_ops_max = 9" in said
     assert {"cache", "limits"} & set(read_installed(admin)) == {"cache"}
     admin.check(INSTALL.replace(" sh <", " sh -s -- --discard-edits <"))
     assert {"cache", "limits"} & set(read_installed(admin)) == {"limits"}
     assert "1GiB" in (admin.host(1) / "etc/keyway.toml.previous").read_text()
+
+
+def test_the_install_script_reports_its_result_and_the_need_for_a_restart(admin):
+    def install(commands=":"):
+        admin.check(commands)
+        return [line for line in admin.run(INSTALL).stdout.splitlines() if line.startswith(("Res", "Upd"))]
+
+    shared, config = admin.folder / "keyway-cluster/shared.toml", admin.host(1) / "etc/keyway.toml"
+    assert install("keywayctl cluster init 10.0.0.1") == ["Result: changed"]
+    assert install() == ["Result: unchanged"]
+    assert install("keywayctl cluster renew") == ["Updated the certificates of 127.0.0.1.", "Result: changed"]
+    append(shared, "[limits]\ntxn_ops_max = 9\n")
+    assert install("keywayctl cluster update")[1:] == ["Restart needed: yes", "Result: changed"]
+    assert install() == ["Restart needed: yes", "Result: unchanged"]
+    assert install("ssh root@10.0.0.1 systemctl restart keyway") == ["Result: unchanged"]
+
+    append(config, '[cache]\nbytes = "1GiB"\n')
+    assert install() == ["Result: unchanged"]
+    shared.write_text(shared.read_text().replace("txn_ops_max = 9", "txn_ops_max = 10"))
+    assert install("keywayctl cluster update") == install() == ["Result: not applied"]
+    config.write_text(config.read_text().replace("txn_ops_max = 9", "txn_ops_max = 10"))
+    assert install() == ["Result: unchanged"]
+
+
+def test_each_command_can_be_repeated(admin):
+    def run(command):
+        return json.loads(admin.check(f"keywayctl cluster {command} -w json 2> /dev/null"))
+
+    commands = [
+        "init 10.0.0.1 b=10.0.0.2 c=10.0.0.3 --primary-site east",
+        "add-host d=10.0.0.4 --read-replica",
+        "add-host x=10.0.0.5 --site west",
+        "add-client app",
+        "update --leader-priority b=1",
+        "init t=10.0.0.6 --dir target --split-from keyway-cluster",
+        "rotate-ca --step 1",
+        "rotate-ca --step 2 --yes",
+    ]
+
+    assert [run(command)["result"] for command in commands] == ["changed"] * len(commands)
+    files = read_files(admin.folder)
+    assert [run(command)["result"] for command in commands] == ["unchanged"] * len(commands)
+    assert read_files(admin.folder) == files
+    assert [run("revoke app")["result"] for _ in range(2)] == ["changed", "unchanged"]
+    assert run("revoke app")["install"][-1] == {
+        "name": "t",
+        "host": "127.0.0.6",
+        "script": "target/members/t/install.sh",
+    }
 
 
 def test_a_member_keeps_its_own_store_and_gets_the_shared_settings(admin):

@@ -91,7 +91,7 @@ def test_close_purge_and_reopen(node: Any) -> None:
     assert is_refused(node)
     (client,) = wait_until("the client", lambda: run_json(node, "prefix", "list")["prefixes"][0]["clients"])
     assert client["requests"] == 1
-    refusal = run(node, "prefix", "purge", PODS, code=1)
+    refusal = run(node, "prefix", "purge", PODS, "--no-copy", code=1)
     for text in (
         "permanently deletes 3 keys",
         "no way back",
@@ -106,8 +106,9 @@ def test_close_purge_and_reopen(node: Any) -> None:
     assert f"inside the closed prefix {PODS}" in run(node, "prefix", "reopen", PODS + "a/", "--yes", code=1)
     assert list_states(node) == [("closed", 3), ("closed", 0)]
 
-    assert "Purged 3 keys" in run(node, "prefix", "purge", PODS, "--yes")
-    assert run_json(node, "prefix", "purge", PODS, "--yes")["prefixes"][0]["deleted"] == 0
+    assert "Purged 3 keys" in run(node, "prefix", "purge", PODS, "--no-copy", "--yes")
+    again = run_json(node, "prefix", "purge", PODS)
+    assert (again["result"], again["prefixes"][0]["deleted"]) == ("unchanged", 0)
     assert "It is purged" in run(node, "prefix", "close", PODS)
     assert list_states(node) == [("purged", 0), ("closed", 0)]
     assert is_refused(node) and set(read_all(node)) == set(KEYS[3:])
@@ -116,7 +117,7 @@ def test_close_purge_and_reopen(node: Any) -> None:
     assert not is_refused(node)
     run(node, "prefix", "reopen", PODS, "/typo/", "--yes")  # This repeats an interrupted run.
     assert list_states(node) == []
-    assert "is not closed" in run(node, "prefix", "reopen", PODS, "--yes", code=1)
+    assert run_json(node, "prefix", "reopen", PODS)["result"] == "unchanged"
 
 
 @pytest.mark.parametrize("verb", ["close", "checksum", "reopen", "purge"])
@@ -142,8 +143,9 @@ def run_on_terminal(node: Any, answer: bytes, *arguments: str) -> int:
 
 def test_a_terminal_is_asked(node: Any) -> None:
     for verb, before, after in (("close", [], [("closed", 3)]), ("purge", [("closed", 3)], [("purged", 0)])):
-        assert (run_on_terminal(node, b"n\n", "prefix", verb, PODS), list_states(node)) == (1, before)
-        assert (run_on_terminal(node, b"y\n", "prefix", verb, PODS), list_states(node)) == (0, after)
+        command = ("prefix", verb, PODS, *(["--no-copy"] if verb == "purge" else []))
+        assert (run_on_terminal(node, b"n\n", *command), list_states(node)) == (1, before)
+        assert (run_on_terminal(node, b"y\n", *command), list_states(node)) == (0, after)
     assert run_on_terminal(node, b"n\n", "prefix", "close", "/other/", "--yes") == 0
 
 
@@ -186,7 +188,7 @@ def test_clients_of_a_wider_range_are_refused_and_listed_until_the_purge(node: A
     assert send(node.endpoint, "/v3/kv/range", wide, accepting).json["count"] == "6"
     assert REFUSAL in run(node, "get", "--prefix", "/app/", code=1)
     assert REFUSAL in run(node, "watch", "--prefix", "/app/", code=5)
-    run(node, "prefix", "purge", PODS, "--yes")
+    run(node, "prefix", "purge", PODS, "--no-copy", "--yes")
     assert [pair.key for pair in node.client.KV.Range(rpc.RangeRequest(**wide)).kvs] == KEYS[3:]
 
 
@@ -216,7 +218,9 @@ def test_the_checksum_covers_exactly_the_prefixes(node: Any) -> None:
     assert (now["keys"], now["revision"]) == (63, revision + 2) and now["checksum"] not in sums[0]
 
     run(node, "compaction", revision + 1)
-    assert "without --rev" in run(node, "prefix", "checksum", PODS, f"--rev={revision}", code=1)
+    assert "was not closed then" in run(node, "prefix", "checksum", PODS, f"--rev={revision}", code=1)
+    run(node, "compaction", node.client.put(b"/other", b"").header.revision)
+    assert "has every write" in run(node, "prefix", "checksum", PODS, f"--rev={revision + 2}")
     assert "has not reached" in run(node, "prefix", "checksum", PODS, "--rev=1000", code=1)
 
 
@@ -254,7 +258,7 @@ def test_the_holder_of_a_closed_lock_loses_it_and_is_listed(make_cluster: Any) -
     wait_until("the holder", lambda: run_json(follower, "prefix", "list")["prefixes"][0]["clients"])
     with pytest.raises(grpc.RpcError, match="Use a new lease"):
         follower.client.KV.Put(rpc.PutRequest(key=b"/workers/first", lease=1))
-    run(follower, "prefix", "purge", PODS, "--yes")
+    run(follower, "prefix", "purge", PODS, "--no-copy", "--yes")
     responses = follower.client.Lease.LeaseKeepAlive(iter(renewals))
     assert {response.ID: response.TTL for response in responses} == {1: 0, 2: 3600}
 
@@ -416,7 +420,7 @@ def test_close_names_every_member_that_has_not_applied_the_rule(make_cluster: An
     run(follower, "prefix", "close", PODS, "--command-timeout=60s")
     assert all(is_refused(member) for member in cluster)
     replica.kill()
-    assert "replica" in list_lagging("purge", PODS, "--yes")
+    assert "replica" in list_lagging("purge", PODS, "--no-copy", "--yes")
     assert "replica" in list_lagging("reopen", PODS, "--yes")
 
 
@@ -466,7 +470,7 @@ def test_a_restore_of_a_continuous_backup_keeps_the_rule(
     node = fill(make_cluster(1, tls="0", observers=make_section(tmp_path / "backups")).one)
     wait_until_saved(node)
     for verb, state in (("close", ("closed", 3)), ("purge", ("purged", 0))):
-        run(node, "prefix", verb, PODS, *(["--yes"] if verb == "purge" else []))
+        run(node, "prefix", verb, PODS, *(["--no-copy", "--yes"] if verb == "purge" else []))
         wait_until_saved(node)
         run(node, "snapshot", "save", tmp_path / f"{verb}.db")
         for source in ("backups", f"{verb}.db"):
