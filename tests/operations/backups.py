@@ -57,7 +57,7 @@ def check_backup(deployment, chains):
     restored = settings.read_cluster_settings(deployment, spare)
     deployment.model.check_settings(restored, head, source)
     spare.kill()
-    is_encrypted = "masterKey" in read_status(deployment, files[0])
+    is_encrypted = "master_key" in read_status(deployment, files[0])
     deployment.backups.append(Backup(files, head, revision, first_revision, is_encrypted, restored))
     return deployment.backups[-1]
 

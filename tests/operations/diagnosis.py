@@ -22,7 +22,7 @@ CALM_S = 3  # The writer never rests, so trouble of this age has ended.
 
 def has_rival_backups(folder: pathlib.Path, cluster: int, record: list[dict[str, Any]]) -> bool:
     """Tells from the file names whether the destination has a branch that the first history of `record` has not replaced."""
-    history = int(record[0]["id"], 16)
+    history = int(record[0]["history_id"], 16)
     parents = {}
     chains = collections.defaultdict(list)
     for file in sorted(folder.glob("keyway-*")):
@@ -41,10 +41,10 @@ def has_rival_backups(folder: pathlib.Path, cluster: int, record: list[dict[str,
     starts = [min(times.pop(key)) for key in list(times) if key[0] == history]
     if not starts:
         raise ValueError(f"history {history:x} has no backup yet")
-    relatives = {int(fork["id"], 16) for fork in record}
+    relatives = {int(fork["history_id"], 16) for fork in record}
     for _ in parents:
         relatives |= {child for child, parent in parents.items() if parent in relatives}
-    is_restored = any(fork["startedBy"] == "restore" for fork in record)
+    is_restored = any(fork["started_by"] == "restore" for fork in record)
     has_stranger = not is_restored and bool(set(parents) - relatives - {0})
     return len(starts) > 1 or has_stranger or any(max(other) > starts[0] for other in times.values())
 

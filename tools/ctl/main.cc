@@ -26,6 +26,7 @@
 #include "diagnose/events.h"
 #include "client/retry.h"
 #include "cluster/settings.h"
+#include "keyway/features.h"
 #include "site/site_commands.h"
 
 namespace keyway::ctl {
@@ -143,10 +144,18 @@ int RunHelp(Command* root, const Arguments& words) {
   return kOk;
 }
 
-int PrintVersion() {
+int PrintVersion(const Flags& flags) {
   if (RunsAsEtcdTool()) {
     PrintLine(std::string(ProgramName()) + " version: 3.7.1\nAPI version: 3.7");
     Advise(std::string("keywayctl version: ") + kVersion);
+    return kOk;
+  }
+  if (flags.is_json()) {
+    PrintJson({{"version", std::string(kVersion)},
+               {"api_version", "3.7"},
+               {"commit", std::string(kCommit)},
+               {"oldest_cluster_version", kClusterVersionOldest},
+               {"newest_cluster_version", kClusterVersionNewest}});
     return kOk;
   }
   PrintLine(std::string("keywayctl version: ") + kVersion + "\nAPI version: 3.7");
@@ -190,16 +199,17 @@ void AddCommands(Command* root, const Context* context) {
   AddDisconnectCommand(root, context);
   AddEventsCommand(root, context);
   AddCompletionCommand(root);
-  root->Add("version", "Print the version", [](const Arguments&) { return PrintVersion(); });
+  root->Add("version", "Print the version", [=](const Arguments&) { return PrintVersion(context->flags); });
   root->Add("options", "List the global flags", [=](const Arguments&) {
     Print(
         "Every command accepts these flags. Each can also be set in the environment: --dial-timeout, for "
         "example,\nas KEYWAYCTL_DIAL_TIMEOUT or ETCDCTL_DIAL_TIMEOUT.\n\n" +
         root->FlagsText());
     return static_cast<int>(kOk);
-  });
+  })->SetOutput(Command::Output::kText);
   root->Add("help [command]", "Show the help of a command",
-            [=](const Arguments& words) { return RunHelp(root, words); });
+            [=](const Arguments& words) { return RunHelp(root, words); })
+      ->SetOutput(Command::Output::kText);
   // An abbreviation that is unambiguous in etcdctl means the same here.
   root->PreferInAbbreviations({"alarm",    "auth",        "check",     "compaction", "completion",
                                "defrag",   "del",         "downgrade", "elect",      "endpoint",
@@ -215,12 +225,18 @@ bool ActsAsApplication(const Command* command) {
   return std::ranges::count(kNames, command->name()) != 0;
 }
 
-int Execute(const Command& command, const Arguments& arguments, const Flags& flags) {
-  if (command.output() == Command::Output::kText && flags.is_json()) {
-    return Fail(kBadFeature, command.path() + " has no JSON output. Run it without `-w json`");
+int Execute(const Command& command, const Arguments& arguments, Flags* flags) {
+  if (command.output() == Command::Output::kText) {
+    if (const int code = RefuseJson(*flags, command.path()); code != kOk) return code;
+    if (flags->is_json() && !RunsAsEtcdTool()) flags->write_out.clear();
   }
-  if (command.output() != Command::Output::kResult) return command.Execute(arguments);
-  BeginResult(flags.is_json());
+  Progress::SetOutputFormat(flags->write_out);
+  // keywayd logs the output of a restore that it has started.
+  const bool has_result = command.output() == Command::Output::kResult && !IsStartedByKeywayd();
+  if (flags->is_json() && (has_result || !RunsAsEtcdTool())) ReserveStdoutForJson();
+  if (!has_result) return command.Execute(arguments);
+  BeginResult(flags->is_json());
+  if (flags->write_out == "protobuf") MoveResultToStderr();
   try {
     return EndResult(command.Execute(arguments));
   } catch (const std::exception& error) {
@@ -242,11 +258,12 @@ int Run(const Arguments& words) {
   Command* command = nullptr;
   Arguments arguments;
   std::string error = root.Parse(words, &command, &arguments);
-  if (wants_version && error.empty()) return PrintVersion();
+  if (wants_version && error.empty()) return PrintVersion(context.flags);
   if (wants_help || (error.empty() && !command->can_run())) {
     Print(command->HelpText());
     return kOk;
   }
+  context.flags.is_format_inherited = !root.IsSet("write-out");
   // As in etcdctl, the environment sets the flags that the command inherits, and not its own.
   if (error.empty()) error = ReadEnvironment(command->parent());
   if (!error.empty()) return ReportUsageError(*command, error);
@@ -270,9 +287,8 @@ int Run(const Arguments& words) {
   if (std::find(std::begin(kForms), std::end(kForms), flags->write_out) == std::end(kForms)) {
     return Fail(kBadFeature, "unsupported output format");
   }
-  Progress::SetOutputFormat(flags->write_out);
   SplitUser(flags);
-  const int code = Execute(*command, arguments, *flags);
+  const int code = Execute(*command, arguments, flags);
   if (std::fflush(stdout) == 0 || code != kOk) return code;
   // `| head` has what it wants.
   return errno == EPIPE ? static_cast<int>(kError) : Fail(kError, "cannot write to stdout");

@@ -372,7 +372,7 @@ def test_bad_input_changes_nothing_and_a_disabled_plugin_is_reported(start):
         (["set", "--prefix=/a", "--requests=1", "--queue=99999"], 1, "at most 50000"),
         (["set", "--address=127.0.0.1:80", "--requests=1"], 1, "without a port"),
         (["set", "--prefix=" + "p" * 5000, "--requests=1"], 1, "shorter prefix"),
-        (["remove", "--prefix=/a"], 1, "there is no limit for prefix /a"),
+        (["remove", "--prefix=/a"], 0, "There is no limit for prefix /a"),
     ]:
         assert text in ctl(node, "limit", *arguments, code=code)
     past = {"limit": {"selector": {"user": "a"}, "exempt": True, "expires_ms": 1}}

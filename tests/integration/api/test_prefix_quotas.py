@@ -117,7 +117,7 @@ def test_bad_input_gets_a_clear_error_and_nospace_blocks_no_change(start):
     assert "--bytes needs a size" in run_quota(node, "set", "/a/", "--bytes=lots", code=128)
     assert "negative" in run_quota(node, "set", "/a/", "--keys=-1", code=128)
     assert "shorter prefix" in run_quota(node, "set", "a" * 5000, "--keys=1", code=1)
-    assert "no quota for /a/" in run_quota(node, "remove", "/a/", code=1)
+    assert "no quota for /a/" in run_quota(node, "remove", "/a/")
     assert send(node.endpoint, "/v3/keyway/quotas/set", {"prefix": b"/a/", "keys_max": -1}).status == 400
     assert list_quotas(node) == []
 

@@ -60,7 +60,7 @@ def check_refusal(node: Any, folder: pathlib.Path) -> str:
 def end_ambiguity(node: Any, folder: pathlib.Path, own: str) -> None:
     for each in json.loads(ctl("snapshot", "list", folder, "--ranges", "-w", "json")):
         for file in list(folder.iterdir()):
-            if each["historyId"] != own and file.name.startswith(tuple(each["filePrefixes"])):
+            if each["history_id"] != own and file.name.startswith(tuple(each["file_prefixes"])):
                 file.rename(folder.parent / file.name)
     wait_until("the finding ends", lambda: node.metric("keyway_backup_other_histories") == 0)
     assert wait_until_saved(node) == preview_revision(folder)

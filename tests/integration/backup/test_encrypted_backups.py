@@ -144,7 +144,7 @@ def test_saving_encrypts_on_request_and_an_export_is_plain_by_default(node, tmp_
         ctl("snapshot", "save", increment, "--base", full, key, node=node)
     assert find_secrets({"full": full.read_bytes(), "increment": increment.read_bytes()}) == set()
 
-    key_id = json.loads(ctl("snapshot", "status", full, key, "-w", "json"))["masterKey"]
+    key_id = json.loads(ctl("snapshot", "status", full, key, "-w", "json"))["master_key"]
     assert key_id in ctl("snapshot", "status", full, code=3)
     wrong = ctl(
         "snapshot", "status", full, "--encryption-key-file=/dev/stdin", input=new_key().encode(), code=3

@@ -311,7 +311,7 @@ def test_a_copy_from_an_encrypted_bucket_leaves_the_bucket_unchanged(
         assert store.objects == objects
     assert everything(target.start().one.client) == (revision + BUMP, pods)
     history = json.loads(ctl("cluster", "history", "-w", "json", node=target.one))
-    assert json.dumps(history).count("forkRevision") == 1, history
+    assert json.dumps(history).count("fork_revision") == 1, history
 
 
 def test_damage_in_a_large_full_backup_fails_the_increment_and_the_copy(

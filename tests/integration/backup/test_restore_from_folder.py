@@ -220,10 +220,10 @@ def test_histories_before_and_after_a_restore_stay_apart(recording, folder, make
     assert (newest["revision"], newest["keys"], newest["sourceClusterId"]) == (
         revision,
         len(pairs),
-        new["clusterId"],
+        new["cluster_id"],
     )
-    assert (newest["sourceHistoryId"], new["parentHistoryId"]) == (new["historyId"], old["historyId"])
-    for flag in (f"--time={end.time}", f"--cluster-id={old['clusterId']}", f"--history={old['historyId']}"):
+    assert (newest["sourceHistoryId"], new["parent_history_id"]) == (new["history_id"], old["history_id"])
+    for flag in (f"--time={end.time}", f"--cluster-id={old['cluster_id']}", f"--history={old['history_id']}"):
         shown = preview(folder, flag)
         assert (shown["revision"], shown["keys"]) == (end.state[0], len(end.state[1]))
 
@@ -255,7 +255,7 @@ def test_restore_from_refuses_to_choose_between_two_clusters(
     if not has_labels:  # Release 0.4 wrote none.
         for file in folder.glob("*.label"):
             file.unlink()
-    own, other = (each["historyId"] for each in list_ranges(folder))
+    own, other = (each["history_id"] for each in list_ranges(folder))
     node = make_cluster(1, start=False, tls="0").one
     node.state, source = "auto", f'restore_from = ["{folder}"]'
 

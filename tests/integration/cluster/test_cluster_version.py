@@ -38,7 +38,7 @@ def test_new_cluster_is_finalized_when_it_is_ready(make_cluster):
     assert "Feature versioned-state: active" in shown
     assert (
         run_ctl(node.endpoint, "cluster", "finalize")
-        == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n"
+        == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\nResult: unchanged\n"
     )
     wait_until("the metric", lambda: node.metric("keyway_cluster_version") == NEWEST_VERSION)
 
@@ -56,7 +56,7 @@ def test_one_member_can_hold_the_finalization_for_the_operator(make_cluster):
     learner.cluster_options = ['finalize_after = "0s"']
     learner.start()
     absent = next(member for member in read_versions(a.endpoint)["members"] if member.get("name") == c.name)
-    a.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=absent["ID"]))
+    a.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=int(absent["member_id"], 16)))
 
     advice = (
         f"Cluster version 8. The upgrade to version {NEWEST_VERSION} is not finalized. "

@@ -14,7 +14,7 @@ from harness.recovery import read_history, recover
 
 
 def list_forks(history: list[dict[str, Any]]) -> list[tuple[str, int, int]]:
-    return [(fork["startedBy"], fork["forkRevision"], fork["startRevision"]) for fork in history]
+    return [(fork["started_by"], fork["fork_revision"], fork["start_revision"]) for fork in history]
 
 
 @pytest.mark.slow
@@ -29,7 +29,7 @@ def test_twins_differ_and_each_procedure_extends_the_record(
     shutil.rmtree(node.data_dir)
     node.start()
     first = read_history(node)
-    assert node.client.status().header.cluster_id == cluster_id and first[0]["id"] != twin[0]["id"]
+    assert node.client.status().header.cluster_id == cluster_id and first[0]["history_id"] != twin[0]["history_id"]
 
     node.client.put(b"a", b"")
     node.stop()
@@ -55,5 +55,5 @@ def test_twins_differ_and_each_procedure_extends_the_record(
         ("member recover", 2, 2),
         ("bootstrap", 0, 0),
     ]
-    assert history[-1] == first[0] and len({fork["id"] for fork in history}) == 4
-    assert history[0]["id"] in run_ctl(node, "cluster", "history").stdout
+    assert history[-1] == first[0] and len({fork["history_id"] for fork in history}) == 4
+    assert history[0]["history_id"] in run_ctl(node, "cluster", "history").stdout

@@ -166,7 +166,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         follower = cluster.followers()[0]
         assert (
             run_ctl(follower.endpoint, "cluster", "finalize")
-            == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n"
+            == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\nResult: changed\n"
         )
         assert "prefix is closed" in refusal(try_closed_lease, follower, 2)
         writers.wait_for_progress()
@@ -247,7 +247,7 @@ def test_an_upgraded_follower_has_the_old_leader_finalize_its_version(make_old_c
     learner.cluster_options = ['finalize_after = "0s"']
     learner.start()
     absent = next(member for member in read_versions(a.endpoint)["members"] if member.get("name") == c.name)
-    a.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=absent["ID"]))
+    a.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=int(absent["member_id"], 16)))
     assert read_versions(a.endpoint)["cluster_version"] == 1
 
     restart(learner, paths.KEYWAYD)
@@ -281,7 +281,7 @@ def test_a_follower_that_waits_for_the_old_leader_keeps_leases_and_watches_and_a
         "serves no clients until"
         in run_keywayctl(f"--endpoints={follower.endpoint}", "doctor", code=1).stdout
     )
-    follower.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=absent["ID"]), timeout=20)
+    follower.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=int(absent["member_id"], 16)), timeout=20)
 
     wait_until(
         "the version rises", lambda: read_versions(follower.endpoint)["cluster_version"] == OLD_VERSION

@@ -62,7 +62,7 @@ def test_the_last_copy_on_a_small_disk_waits_for_the_operator(label: str) -> Non
         small = disk.Disk(west)
         try:
             sites.start()
-            assert "is waiting" in run_ctl([west], "site", "catch-up", "west", "--yes", code=1).stderr
+            assert "is waiting" in run_ctl([west], "site", "catch-up", "west", "--yes").stdout
             revision = fall_behind(east, west)
             space = os.statvfs(small.folder)
             with (small.folder / "rest").open("wb") as file:
@@ -79,8 +79,9 @@ def test_the_last_copy_on_a_small_disk_waits_for_the_operator(label: str) -> Non
             assert west.client.get(b"kept", serializable=True).count == 1
 
             sites.link.bytes_per_s = 200_000
-            run_ctl([east], "site", "catch-up", "west", "--yes")
+            assert "Result: changed" in run_ctl([east], "site", "catch-up", "west", "--yes").stdout
             wait_until("west has no data", lambda: read_sites(east)["west"]["members"][0]["partial"])
+            assert "Result: unchanged" in run_ctl([east], "site", "catch-up", "west", "--yes").stdout
             status = read_sites(east)
             assert status["west"]["lag_revisions"] == status["east"]["revision"]
             sites.link.bytes_per_s = 0

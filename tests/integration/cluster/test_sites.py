@@ -44,7 +44,8 @@ def test_a_switchover_keeps_writes_revisions_leases_and_watches(make_sites):
         loadgen.under_way(east, 2)
         assert "Would demote east1." in run_ctl([west], "site", "switchover", "west", "--dry-run").stdout
         assert list_voters(east) == EAST
-        assert run_ctl([east], "site", "switchover", "west").stdout.endswith("Site west is now primary.\n")
+        said = run_ctl([east], "site", "switchover", "west").stdout
+        assert said.endswith("Site west is now primary.\nResult: changed\n")
         assert list_voters(east) == WEST
         result = json.loads(run_ctl([east], "site", "switchover", "east", "-w", "json").stdout)
         assert (set(result["promoted"]), set(result["demoted"])) == (EAST, WEST)

@@ -180,12 +180,13 @@ def test_reload_reports_each_member_and_both_commands_work_without_a_leader(star
     assert ctl(a, "reload") == (
         f"Reloaded {a.endpoint}.\n    Applied: limits.txn_ops_max\n    Waiting for a restart: cache.bytes\n"
         "    Warning: Clients expect 128 operations in a transaction. A limit of 7 refuses their larger transactions.\n"
+        "Result: changed\n"
     )
     error = ctl(a, "reload", "--cluster", code=1)
     assert error.count("cannot reload") == 1
     assert b.endpoint in error
     assert "quota_bytes" in error
-    assert ctl(c, "reload") == f"Reloaded {c.endpoint}. No option changed.\n"
+    assert ctl(c, "reload") == f"Reloaded {c.endpoint}. No option changed.\nResult: unchanged\n"
     values = {"a": ("7", "file"), "b": ("128", "default"), "c": ("128", "default")}
     wait_until("all members report", lambda: read_values(c, "limits.txn_ops_max") == values)
 
@@ -208,7 +209,7 @@ def test_reload_reports_each_member_and_both_commands_work_without_a_leader(star
     assert re.search(r"limits.txn_ops_max +│ 7 +│ file +│ a ", listed)
     assert "b is not listed: unreachable" in listed
     append_to_file(a)
-    (answer,) = json.loads(ctl(a, "reload", "-w", "json"))
+    (answer,) = json.loads(ctl(a, "reload", "-w", "json"))["endpoints"]
     assert answer["reload"]["applied"] == ["limits.txn_ops_max"]
     assert "pending_restart" not in answer["reload"]
 

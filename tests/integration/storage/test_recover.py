@@ -153,7 +153,7 @@ def test_of_several_members_the_latest_entry_counts_and_not_the_revision(make_cl
         node.kill()
 
     directories = [f"--data-dir={node.data_dir}" for node in cluster]
-    told = json.loads(ctl("member", "recover", "--dry-run", "-w", "json", *directories))
+    told = json.loads(ctl("member", "recover", "--dry-run", "-w", "json", *directories))["members"]
 
     revisions = {one["name"]: one["revision"] for one in told}
     assert revisions[leader.name] > max(revisions[node.name] for node in others)
@@ -287,10 +287,10 @@ def test_only_a_yes_is_a_yes_without_a_terminal(make_cluster):
     for answer in ("no\n", ""):
         done = subprocess.run(command, input=answer, capture_output=True, text=True, timeout=30)
         assert done.returncode == 1 and "nothing was changed" in done.stderr, answer + done.stdout + done.stderr
-    assert recover(node, "--dry-run")["old_member"] == before["old_member"]
+    assert recover(node, "--dry-run")["old_member_id"] == before["old_member_id"]
     done = subprocess.run(command, input="yes\n", capture_output=True, text=True, timeout=30)
     assert done.returncode == 0, done.stderr
-    assert recover(node, "--dry-run")["old_member"] != before["old_member"]
+    assert recover(node, "--dry-run")["old_member_id"] != before["old_member_id"]
 
 
 def test_what_root_does_to_a_stopped_node_keeps_it_startable(make_cluster):

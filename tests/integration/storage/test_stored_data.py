@@ -88,7 +88,7 @@ def test_stored_data_opens_with_the_recorded_hash(name, label):
             if folder not in ("format1", "format2", "format3") and "clean" in name:
                 assert "index_checkpoint_loaded" in node.log()
         if "history" in record:
-            assert read_history(cluster) == record["history"]
+            assert read_history(cluster) == list_recorded_histories(record)
         version = re.search(r"_cluster(\d+)", folder)
         expected_version = max(int(version[1]) if version else 0, FLOOR_VERSION)
         assert read_versions(cluster.endpoints)["cluster_version"] == expected_version
@@ -160,7 +160,14 @@ def test_stored_backups_restore_with_the_recorded_hash(name, make_cluster, tmp_p
     assert_holds(node, record)
     assert node.client.hash_kv(record["revision"]).hash == record["hash_kv"]
     if "history" in record:
-        assert read_history(node)[1:] == record["history"]
+        assert read_history(node)[1:] == list_recorded_histories(record)
+
+
+def list_recorded_histories(record):
+    """The records of release 0.8 and earlier have other names for the fields."""
+    names = {"id": "history_id", "startedBy": "started_by"}
+    names |= {"forkRevision": "fork_revision", "startRevision": "start_revision"}
+    return [{names.get(name, name): value for name, value in fork.items()} for fork in record["history"]]
 
 
 def raise_store_format(node):

@@ -86,7 +86,7 @@ def test_a_failover_enters_the_history_and_fences_the_old_site(replay, name):
         if member.name == east.name:  # An absent member blocks the finalization.
             run_ctl(sites.west, "member", "remove", f"{member.ID:x}")
     wait_until("finalized", lambda: run_ctl(west, "cluster", "finalize", code=None).returncode == 0, 60, 0.2)
-    assert [fork["startedBy"] for fork in read_history(sites.west)] == ["site failover", "unknown"]
+    assert [fork["started_by"] for fork in read_history(sites.west)] == ["site failover", "unknown"]
 
     east.launch()
 

@@ -312,7 +312,7 @@ def restore_after_an_empty_start(deployment: YearDeployment) -> None:
         lambda: "cluster_began_empty" in run_ctl(voters, "doctor", "-w", "json", code=None).stdout,
         interval=0.5,
     )
-    flag = f"--history={group['histories'][0]['id']}"
+    flag = f"--history={group['histories'][0]['history_id']}"
     listed = backups.restore(voters[0], [deployment.backup_directory], "--dry-run").stderr
     require(f"The likely choice is {flag}," in listed, f"the preview does not suggest {flag}: {listed}")
     for node in voters:

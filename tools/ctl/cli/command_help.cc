@@ -103,6 +103,8 @@ std::string Command::HelpText() const {
   if (!flags.empty()) out += " [flags]";
   out += "\n";
   if (!explanation_.empty()) out += "\n" + explanation_ + "\n";
+  if (can_run() && output() == Output::kResult) out += "\nThe result is changed, unchanged or not applied.\n";
+  if (can_run() && output() == Output::kText) out += "\nThe command has no JSON output.\n";
   std::map<std::string, std::string> lines;
   for (const auto& command : commands_) {
     if (command->help_.empty()) continue;  // A command without help is hidden.

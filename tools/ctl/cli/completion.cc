@@ -42,6 +42,7 @@ Register-ArgumentCompleter -Native -CommandName keywayctl -ScriptBlock {
 
 void AddCompletionCommand(Command* root) {
   Command* const completion = root->Add("completion", "Print a completion script for a shell");
+  completion->SetOutput(Command::Output::kText);
   for (const auto& [shell, script] : {std::pair("bash", kBash), std::pair("zsh", kZsh),
                                       std::pair("fish", kFish), std::pair("powershell", kPowerShell)}) {
     completion->Add(shell, std::string("Print the completion script for ") + shell,
@@ -53,7 +54,7 @@ void AddCompletionCommand(Command* root) {
   root->Add("__complete", "", [=](const Arguments& words) {
     for (const std::string& candidate : root->Candidates(words)) PrintLine(candidate);
     return static_cast<int>(kOk);
-  });
+  })->SetOutput(Command::Output::kText);
 }
 
 }  // namespace keyway::ctl

@@ -21,6 +21,11 @@ int Fail(int code, std::string_view text) {
   return code;
 }
 
+int RefuseJson(const Flags& flags, const std::string& subject) {
+  if (!flags.is_json() || flags.is_format_inherited || RunsAsEtcdTool()) return kOk;
+  return Fail(kBadFeature, subject + " has no JSON output. Run it without `-w json`");
+}
+
 std::string ParseInteger(const std::string& text, int base, int64_t* out) {
   const std::string_view digits = std::string_view(text).substr(text.rfind('+', 0) == 0 ? 1 : 0);
   const auto parsed = std::from_chars(digits.data(), digits.data() + digits.size(), *out, base);

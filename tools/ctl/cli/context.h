@@ -27,6 +27,7 @@ enum ExitCode : int {
 struct Flags {
   std::vector<std::string> endpoints = {"127.0.0.1:2379"};
   std::string write_out;  // "", "simple", "table", "json", "fields" or "protobuf"
+  bool is_format_inherited = false;  // `write_out` comes from the environment.
   bool hex = false;
   std::string user, password, token;
   std::string password_prompt =
@@ -70,6 +71,10 @@ inline Context AllowLocalLogin(Context context) {
 // Prints "Error: ..." on stderr and returns `code`. It keeps only the line breaks before the items of a list, which are
 // indented by two spaces.
 int Fail(int code, std::string_view text);
+
+// For output that has no JSON form. Returns an exit code, after an error if the command line asks for JSON. A format from
+// the environment is meant for many commands, and etcd's tools ignore the flag, so both pass.
+int RefuseJson(const Flags& flags, const std::string& subject);
 
 // Returns an error text in the words of Go's strconv, which are etcdctl's.
 std::string ParseInteger(const std::string& text, int base, int64_t* out);

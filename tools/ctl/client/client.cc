@@ -12,6 +12,7 @@
 #include "keyway/text_file.hpp"
 #include "output/output.h"
 #include "cli/password.h"
+#include "output/result.h"
 
 namespace keyway::ctl {
 namespace {
@@ -176,6 +177,7 @@ int Client::LogIn(bool has_alternative) {
 int Client::CallOnce(const char* path, const google::protobuf::MessageLite& request,
                      google::protobuf::MessageLite* response, Deadline deadline, bool has_alternative) {
   status_ = {};
+  is_outcome_unknown_ = false;
   const Flags& flags = context_.flags;
   const int64_t size = static_cast<int64_t>(request.ByteSizeLong());
   if (flags.request_bytes_max > 0 && size > flags.request_bytes_max) {
@@ -202,6 +204,7 @@ int Client::Call(const char* path, bool is_read, const google::protobuf::Message
                  google::protobuf::MessageLite* response, Deadline deadline) {
   RetryPolicy policy = is_read ? RetryPolicy::Repeatable() : RetryPolicy::AtMostOnce();
   RpcStatus timeout;
+  is_outcome_unknown_ = false;
   const Deadline begin = std::chrono::steady_clock::now();
   int code = Connect();
   if (begin < context_.waits_for_start_until && deadline != Deadline::max()) {
@@ -210,6 +213,7 @@ int Client::Call(const char* path, bool is_read, const google::protobuf::Message
   while (code == kOk) {
     code = CallOnce(path, request, response, deadline, HasUntried(policy));
     if (code == kOk) return code;
+    is_outcome_unknown_ = !is_read && ClassifyFailure(status_) == FailureKind::kUnknownOutcome;
     // A member's own timeout says more than the end of the time that it left for the next member.
     if (std::chrono::steady_clock::now() >= deadline) return timeout.ok() ? code : Keep(timeout);
     if (status_.detail() == KW_DETAIL_TIMEOUT) timeout = status_;
@@ -323,7 +327,13 @@ int Client::Keep(const RpcStatus& status) {
 }
 
 std::string Client::ErrorWithSilentMembers() const {
-  if (!IsWantOfMajority(status_) || !ShowsAdvice()) return error_;
+  const std::string text = error_ + ListSilentMembers();
+  if (!is_outcome_unknown_ || !IsResultPending()) return text;
+  return text + ". The outcome is unknown: the change may still take effect. It is safe to run the command again";
+}
+
+std::string Client::ListSilentMembers() const {
+  if (!IsWantOfMajority(status_) || !ShowsAdvice()) return "";
   Context context = context_;
   context.command_timeout = context.dial_timeout = std::chrono::seconds(1);
   context.waits_for_start_until = {};
@@ -331,7 +341,7 @@ std::string Client::ErrorWithSilentMembers() const {
   context.flags.token = token_;
   Client client(context, {endpoint_});
   etcdserverpb::MemberListResponse list;  // Not linearizable: any member gives it without a majority.
-  if (client.Call(kMemberList, etcdserverpb::MemberListRequest(), &list) != kOk) return error_;
+  if (client.Call(kMemberList, etcdserverpb::MemberListRequest(), &list) != kOk) return "";
   std::vector<std::future<std::string>> asked;
   for (const etcdserverpb::Member& member : list.members()) {
     asked.push_back(std::async(std::launch::async, WhySilent, std::cref(context), std::cref(member)));
@@ -341,7 +351,7 @@ std::string Client::ErrorWithSilentMembers() const {
     const std::string why = one.get();
     if (!why.empty()) silent += (silent.empty() ? "; no answer from " : ", ") + why;
   }
-  return error_ + silent;
+  return silent;
 }
 
 }  // namespace keyway::ctl

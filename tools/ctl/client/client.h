@@ -69,6 +69,7 @@ class Client {
   // Keeps the end of a stream that should have stayed open, which is an error even if its status is OK.
   int KeepEndOf(const Rpc& stream);
   // error(), and of one that comes of a missing majority, which members do not answer. It asks them, for a second.
+  // For a command with a result, it also says if a failed write may have been applied.
   std::string ErrorWithSilentMembers() const;
   // Prints that and returns `code`.
   int Report(int code) const { return Fail(code, ErrorWithSilentMembers()); }
@@ -97,6 +98,7 @@ class Client {
   int CallOnce(const char* path, const google::protobuf::MessageLite& request,
                google::protobuf::MessageLite* response, Deadline deadline, bool has_alternative = false);
   bool HasUntried(const RetryPolicy& policy) const { return policy.failures() + 1 < endpoints_.size(); }
+  std::string ListSilentMembers() const;
   int ConfirmLearnerCurrent();
   int ConnectOnce();
   int LogIn(bool has_alternative);
@@ -111,6 +113,7 @@ class Client {
   int wake_ = -1;
   bool has_tls_failure_ = false;
   bool was_token_refused_ = false;
+  bool is_outcome_unknown_ = false;  // The last call was a write that failed after it was sent.
 };
 
 }  // namespace keyway::ctl

@@ -65,7 +65,7 @@ int RunAuthEnable(const Context& context) {
     if (code == kOk) code = client.Call(kAuthEnable, etcdserverpb::AuthEnableRequest(), &response);
   }
   if (code != kOk) return client.Report(code);
-  PrintLine("Authentication Enabled");
+  IsStdoutReservedForJson() ? PrintJson(ToJson(response)) : PrintLine("Authentication Enabled");
   return kOk;
 }
 
@@ -74,7 +74,7 @@ int RunAuthDisable(const Context& context) {
   etcdserverpb::AuthDisableResponse response;
   const int code = client.Call(kAuthDisable, etcdserverpb::AuthDisableRequest(), &response);
   if (code != kOk) return client.Report(code);
-  PrintLine("Authentication Disabled");
+  IsStdoutReservedForJson() ? PrintJson(ToJson(response)) : PrintLine("Authentication Disabled");
   return kOk;
 }
 
@@ -156,9 +156,9 @@ int RunUserGet(const Context& context, bool with_roles, const Arguments& argumen
       PrintRawLine("Roles:" + (user.roles().empty() ? "" : " " + Joined(user.roles(), " ")));
     });
   }
-  PrintRawLine("User: " + arguments[0]);
+  IsStdoutReservedForJson() ? PrintJson(ToJson(user)) : PrintRawLine("User: " + arguments[0]);
   for (const std::string& name : user.roles()) {
-    PrintLine("");
+    if (!IsStdoutReservedForJson()) PrintLine("");
     etcdserverpb::AuthRoleGetRequest role_request;
     role_request.set_role(name);
     etcdserverpb::AuthRoleGetResponse role;

@@ -33,4 +33,12 @@ bool ConfirmWarning(const std::string& warning, bool is_confirmed, WithoutTermin
   return ReadInputLine(&answer) && (answer == "y" || answer == "Y" || answer == "yes");
 }
 
+int RemoveRule(Client* client, const std::function<int()>& remove,
+               const std::function<int(bool* exists)>& read_exists, bool* has_changed) {
+  *has_changed = true;
+  if (const int code = remove(); code == kOk || client->status().code != KW_NOT_FOUND) return code;
+  if (const int code = read_exists(has_changed); code != kOk) return code;
+  return *has_changed ? remove() : kOk;
+}
+
 }  // namespace keyway::ctl

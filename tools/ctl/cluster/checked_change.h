@@ -42,4 +42,9 @@ int CallChecked(Client* client, const Method<Request, Response>& method, Request
   return client->Call(method, request, response);
 }
 
+// Sends the removal of a rule with `remove`, and sets `*has_changed`. A member that lags may not know the rule yet, so
+// NOT_FOUND counts only if `read_exists`, a linearizable read, confirms it. Both return the result of their last call.
+int RemoveRule(Client* client, const std::function<int()>& remove,
+               const std::function<int(bool* exists)>& read_exists, bool* has_changed);
+
 }  // namespace keyway::ctl

@@ -21,12 +21,12 @@ struct HistoryGroup {
 Json HistoryToJson(const HistoryGroup& group) {
   Json forks = Json::array();
   for (const Fork& fork : std::views::reverse(group.history)) {
-    forks.push_back({{"id", HexId(fork.id)},
+    forks.push_back({{"history_id", HexId(fork.id)},
                      {"provisional", fork.is_provisional()},
-                     {"startedBy", std::string(NameFork(fork))},
+                     {"started_by", std::string(NameFork(fork))},
                      {"site", fork.site},
-                     {"forkRevision", fork.fork_revision},
-                     {"startRevision", fork.start_revision}});
+                     {"fork_revision", fork.fork_revision},
+                     {"start_revision", fork.start_revision}});
   }
   return {{"endpoints", group.endpoints}, {"histories", forks}};
 }

@@ -9,6 +9,7 @@
 #include "cluster/cluster_history.h"
 #include "etcd/keyway.pb.h"
 #include "keyway/abi.h"
+#include "output/result.h"
 #include "output/show.h"
 #include "setup/setup_commands.h"
 #include "site/failover.h"
@@ -19,7 +20,7 @@ namespace {
 using VersionState = keywaypb::ClusterVersionResponse;
 
 constexpr Method<keywaypb::ClusterVersionRequest, VersionState> kClusterVersion{
-    "/keywaypb.Upgrade/ClusterVersion"};
+    "/keywaypb.Upgrade/ClusterVersion", true};
 constexpr Method<keywaypb::FinalizeUpgradeRequest, VersionState> kFinalizeUpgrade{
     "/keywaypb.Upgrade/FinalizeUpgrade"};
 
@@ -96,7 +97,8 @@ int CallUpgradedMember(const Context& context, const Method<Request, VersionStat
     if (result == kOk) return kOk;
     if (client.status().code == KW_UNIMPLEMENTED) continue;
     code = result;
-    if (std::ranges::find(errors, client.error()) == errors.end()) errors.push_back(client.error());
+    const std::string error = method.is_read ? client.error() : client.ErrorWithSilentMembers();
+    if (std::ranges::find(errors, error) == errors.end()) errors.push_back(error);
   }
   if (!errors.empty()) return Fail(code, Joined(errors, "; "));
   return Fail(kError, "no endpoint reports a cluster version, because they run etcd");
@@ -113,9 +115,14 @@ int RunClusterVersion(const Context& context, bool is_serializable, const Argume
 
 int RunClusterFinalize(const Context& context, const Arguments& arguments) {
   if (!arguments.empty()) return Fail(kBadArguments, "cluster finalize command accepts no arguments");
-  VersionState state;
-  const int code = CallUpgradedMember(context, kFinalizeUpgrade, keywaypb::FinalizeUpgradeRequest(), &state);
-  return code != kOk ? code : Show(context, state, [&] { PrintLine(SummarizeVersion(state)); });
+  if (context.flags.write_out == "fields") return FailForm(context.flags);
+  VersionState before, state;
+  int code = CallUpgradedMember(context, kClusterVersion, keywaypb::ClusterVersionRequest(), &before);
+  if (code == kOk)
+    code = CallUpgradedMember(context, kFinalizeUpgrade, keywaypb::FinalizeUpgradeRequest(), &state);
+  if (code != kOk) return code;
+  RecordChange(state.cluster_version() != before.cluster_version());
+  return Show(context, state, [&] { PrintLine(SummarizeVersion(state)); });
 }
 
 }  // namespace
@@ -143,6 +150,7 @@ void AddClusterCommands(Command* root, const Context* context) {
   Command* const finalize =
       cluster->Add("finalize", "Finalize an upgrade and activate the new release's features",
                    [=](const Arguments& arguments) { return RunClusterFinalize(*context, arguments); });
+  finalize->SetOutput(Command::Output::kResult);
   finalize->Explain(
       "This cannot be undone: afterwards no member can run the previous release. Every member, learners "
       "included, must be reachable and run the new release. See /usr/share/doc/keyway/operate/upgrade.md.");

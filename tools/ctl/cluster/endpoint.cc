@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // endpoint health, status, hashkv.
+#include <algorithm>
 #include <cstdio>
 #include <set>
+#include <thread>
 
 #include "commands.h"
 #include "client/endpoints.h"
@@ -11,6 +13,10 @@
 
 namespace keyway::ctl {
 namespace {
+
+constexpr std::chrono::milliseconds kHealthPause{200};
+// The last attempt of a wait gets this much time, so that it can report a cause.
+constexpr std::chrono::nanoseconds kHealthAttemptMin = std::chrono::seconds(2);
 
 // Alarms name members in decimal, and commands want them in hexadecimal: people get what they can use.
 std::string WithHexMember(const std::string& error) {
@@ -160,10 +166,47 @@ int AskHealth(Client* client, std::string* error) {
   return kError;
 }
 
-int RunHealth(const Context& context, bool of_cluster) {
+// A member completes the linearizable read of AskHealth() only after it has applied all acknowledged writes. So a restarted
+// member that passes has caught up, and the next one may stop.
+std::vector<Answer<std::string>> WaitForHealth(Context context, const std::vector<std::string>& endpoints,
+                                               Deadline deadline) {
+  const std::chrono::nanoseconds attempt_max = context.command_timeout;
+  while (true) {
+    const std::chrono::nanoseconds left = deadline - std::chrono::steady_clock::now();
+    context.command_timeout = std::min(attempt_max, std::max(left, kHealthAttemptMin));
+    auto answers = AskAll<std::string>(context, endpoints, AskHealth);
+    const auto is_healthy = [](const Answer<std::string>& answer) { return answer.code == kOk; };
+    if (std::ranges::all_of(answers, is_healthy) || std::chrono::steady_clock::now() >= deadline) return answers;
+    std::this_thread::sleep_for(kHealthPause);
+  }
+}
+
+// A member that has never started has no client URL, so --cluster would leave it out. Returns an exit code.
+int WaitForMemberUrls(const Context& context, Deadline deadline) {
+  for (Client client(context);; std::this_thread::sleep_for(kHealthPause)) {
+    etcdserverpb::MemberListRequest request;
+    request.set_linearizable(true);
+    etcdserverpb::MemberListResponse list;
+    const int code = client.Call(kMemberList, request, &list);
+    const auto unstarted =
+        std::ranges::find_if(list.members(), [](const etcdserverpb::Member& member) { return member.name().empty(); });
+    if (code == kOk && unstarted == list.members().end()) return kOk;
+    if (std::chrono::steady_clock::now() < deadline) continue;
+    if (code != kOk) return client.Report(code);
+    return Fail(kError, "unhealthy cluster: member " + HexId(unstarted->id()) + " has not started");
+  }
+}
+
+int RunHealth(const Context& context, bool of_cluster, std::chrono::nanoseconds wait) {
+  if (wait.count() < 0) return Fail(kBadArguments, "--wait must not be negative");
+  const bool waits = wait.count() != 0;
+  const Deadline deadline = std::chrono::steady_clock::now() + wait;
+  if (const int code = waits && of_cluster ? WaitForMemberUrls(context, deadline) : kOk; code != kOk) return code;
   std::vector<std::string> endpoints;
   if (const int code = ListEndpoints(context, of_cluster, &endpoints); code != kOk) return code;
-  const auto answers = AskAll<std::string>(context, endpoints, AskHealth);
+  if (waits && endpoints.empty()) return Fail(kBadArguments, "no endpoints were given: set --endpoints");
+  const auto answers =
+      waits ? WaitForHealth(context, endpoints, deadline) : AskAll<std::string>(context, endpoints, AskHealth);
   const bool is_simple = context.flags.write_out.empty() || context.flags.write_out == "simple";
   Json json = Json::array();
   Table table({"ENDPOINT", "HEALTH", "TOOK", "ERROR"}, Table::Cells::kRight);
@@ -218,8 +261,14 @@ void AddEndpointCommands(Command* root, const Context* context) {
   Command* const endpoint = root->Add("endpoint", "Query individual endpoints");
   auto of_cluster = std::make_shared<bool>(false);
   endpoint->Add("cluster", of_cluster.get(), "Query all members of the cluster instead of only --endpoints.");
-  endpoint->Add("health", "Check that each endpoint can serve requests",
-                [=](const Arguments&) { return RunHealth(*context, *of_cluster); });
+  auto wait = std::make_shared<std::chrono::nanoseconds>(0);
+  endpoint
+      ->Add("health", "Check that each endpoint can serve requests",
+            [=](const Arguments&) { return RunHealth(*context, *of_cluster, *wait); })
+      ->Add("wait", wait.get(), "Repeat the check for up to this long, until all endpoints are healthy. 0 checks once.")
+      ->Explain(
+          "A healthy member has a quorum and no alarm, and has applied all acknowledged writes. A learner counts as\n"
+          "unhealthy until it is promoted. See /usr/share/doc/keyway/operate/automation.md.");
   endpoint->Add("status", "Show the status of each endpoint",
                 [=](const Arguments&) { return RunStatus(*context, *of_cluster); });
   auto revision = std::make_shared<int64_t>(0);

@@ -59,6 +59,7 @@ int RunDefrag(const Context& context, bool of_cluster) {
   std::vector<std::string> endpoints;
   if (const int code = ListEndpoints(context, of_cluster, &endpoints); code != kOk) return code;
   int code = kOk;
+  Json json = Json::array();
   // One after the other: each stops for a while.
   for (const std::string& endpoint : endpoints) {
     Client client(context, {endpoint});
@@ -66,6 +67,7 @@ int RunDefrag(const Context& context, bool of_cluster) {
     const auto begin = std::chrono::steady_clock::now();
     const int defragmented = client.Call(kDefragment, etcdserverpb::DefragmentRequest(), &response);
     const std::string took = FormatGoDuration(std::chrono::steady_clock::now() - begin);
+    json.push_back({{"endpoint", endpoint}, {"took", took}});
     if (defragmented == kOk) {
       PrintLine("Finished defragmenting etcd member[" + endpoint + "]. took " + took);
       std::fflush(stdout);
@@ -73,8 +75,10 @@ int RunDefrag(const Context& context, bool of_cluster) {
     }
     std::fprintf(stderr, "Failed to defragment etcd member[%s]. took %s. (%s)\n", endpoint.c_str(),
                  took.c_str(), client.error().c_str());
+    json.back()["error"] = client.error();
     code = kError;
   }
+  if (IsStdoutReservedForJson()) PrintJson(json);
   return code;
 }
 

@@ -15,6 +15,7 @@
 #include "cli/member_id.h"
 #include "cluster/member_prune.h"
 #include "output/quoting.h"
+#include "output/result.h"
 #include "output/show.h"
 #include "site/sites.h"
 #include "text/host_port.h"
@@ -183,22 +184,61 @@ int RunMemberAdd(const Context& context, const std::string& peer_urls, bool is_l
   return shown;
 }
 
+int ResolveMemberOrReport(Client* client, const std::string& argument, uint64_t* id) {
+  std::string why;
+  const int code = ResolveMemberId(client, argument, id, &why);
+  if (code == kOk) return kOk;
+  return Fail(code, code == kBadArguments ? "bad member ID arg (" + why + "), expecting ID in Hex" : why);
+}
+
 // A command with one member as its argument, and how it is told of when it is done.
 template <typename Request, typename Response>
 int ChangeMember(const Context& context, const Method<Request, Response>& method, Request request,
                  const Arguments& arguments, const std::string& done) {
   uint64_t id = 0;
-  std::string why;
   Client client(context);
-  if (const int code = ResolveMemberId(&client, arguments[0], &id, &why); code != kOk) {
-    return Fail(code, code == kBadArguments ? "bad member ID arg (" + why + "), expecting ID in Hex" : why);
-  }
+  if (const int code = ResolveMemberOrReport(&client, arguments[0], &id); code != kOk) return code;
   request.set_id(id);
   Response response;
   const int code = client.Call(method, request, &response);
   if (code != kOk) return client.Report(code);
   return ShowMembers(context, response, [&] {
     PrintLine("Member " + Wide(id) + " " + done + " cluster " + Wide(response.header().cluster_id()));
+  });
+}
+
+// Returns whether the cluster, with all acknowledged changes, has this member as a standby.
+bool IsCurrentStandby(Client* client, uint64_t id) {
+  etcdserverpb::MemberListRequest request;
+  request.set_linearizable(true);
+  etcdserverpb::MemberListResponse list;
+  if (client->Call(kMemberList, request, &list) != kOk) return false;
+  const auto listed = std::ranges::find(list.members(), id, &etcdserverpb::Member::id);
+  keywaypb::InspectClusterResponse cluster;
+  if (listed == list.members().end() || !listed->islearner() ||
+      client->Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk ||
+      cluster.header().member_id() != list.header().member_id())
+    return false;
+  return std::ranges::any_of(cluster.members(), [id](const keywaypb::MemberReport& report) {
+    return report.member().id() == id && report.is_standby();
+  });
+}
+
+int RunMemberDemote(const Context& context, const Arguments& arguments) {
+  if (arguments.size() != 1) return Fail(kBadArguments, "member ID is not provided");
+  if (context.flags.write_out == "fields") return FailForm(context.flags);
+  Client client(context);
+  uint64_t id = 0;
+  if (const int code = ResolveMemberOrReport(&client, arguments[0], &id); code != kOk) return code;
+  const bool was_standby = IsCurrentStandby(&client, id);
+  keywaypb::DemoteMemberRequest request;
+  request.set_id(id);
+  keywaypb::DemoteMemberResponse response;
+  if (const int code = client.Call(kDemoteMember, request, &response); code != kOk) return client.Report(code);
+  RecordChange(!was_standby);
+  return Show(context, response, [&] {
+    PrintLine("Member " + Wide(id) + (was_standby ? " is already a standby in" : " demoted in") + " cluster " +
+              Wide(response.header().cluster_id()));
   });
 }
 
@@ -277,10 +317,8 @@ void AddMemberCommands(Command* root, const Context* context) {
                                     "promoted in");
               });
   member->Add("demote <member ID or name>", "Make a member a standby, which serves clients and does not vote",
-              [=](const Arguments& words) {
-                if (words.size() != 1) return Fail(kBadArguments, "member ID is not provided");
-                return ChangeMember(*context, kDemoteMember, keywaypb::DemoteMemberRequest(), words, "demoted in");
-              });
+              [=](const Arguments& words) { return RunMemberDemote(*context, words); })
+      ->SetOutput(Command::Output::kResult);
   AddPruneCommand(member, context);
   AddRecoverCommand(member, context);
 }

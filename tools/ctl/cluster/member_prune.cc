@@ -13,6 +13,7 @@
 #include "cluster/checked_change.h"
 #include "keyway/abi.h"
 #include "output/output.h"
+#include "output/result.h"
 #include "site/sites.h"
 
 namespace keyway::ctl {
@@ -146,6 +147,7 @@ int RunMemberPrune(const Context& context, const PruneFlags& flags) {
     if (code == kOk && !surplus.empty()) code = SpareOtherSites(&client, keep, &surplus);
     if (code == kOk) {
       if (surplus.empty()) {
+        RecordChange(!confirmed.empty());  // A removal that has timed out may have been applied too.
         PrintLine(std::string("The cluster has no members outside of --keep") +
                   (unlisted_count == 0 ? "" : ", except in other sites"));
         return kOk;
@@ -178,6 +180,7 @@ void AddPruneCommand(Command* member, const Context* context) {
         return RunMemberPrune(*context, *flags);
       });
   AddYesFlag(prune, &flags->is_confirmed)
+      ->SetOutput(Command::Output::kResult)
       ->Add("keep", &flags->keep,
             "Names of the members that remain, separated by commas. Names of no member are ignored. Sites "
             "without a named member are left alone.")

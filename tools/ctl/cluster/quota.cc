@@ -18,6 +18,7 @@
 #include "etcd/quotas.pb.h"
 #include "keyway/abi.h"
 #include "output/quoting.h"
+#include "output/result.h"
 #include "output/show.h"
 #include "text/ambiguous_value.h"
 
@@ -54,6 +55,23 @@ std::string DescribeQuotaScope(const std::string& prefix, bool is_for_each_child
 
 std::string ShowQuotaBytes(int64_t bytes) { return ByteSize(static_cast<uint64_t>(bytes)); }
 
+const keywaypb::Quota* FindQuota(const keywaypb::ListQuotasResponse& list, const std::string& prefix,
+                                 bool is_for_each_child) {
+  for (const keywaypb::Quota& quota : list.quotas()) {
+    if (quota.prefix() == prefix && quota.each_child() == is_for_each_child) return &quota;
+  }
+  return nullptr;
+}
+
+// A failed read proves nothing, and must not keep the change from being sent.
+bool IsQuotaInForce(Client* client, const keywaypb::SetQuotaRequest& wanted) {
+  keywaypb::ListQuotasResponse list;
+  if (client->Call(kListQuotas, keywaypb::ListQuotasRequest(), &list) != kOk) return false;
+  const keywaypb::Quota* const quota = FindQuota(list, wanted.prefix(), wanted.each_child());
+  return quota != nullptr && quota->keys_max() == wanted.keys_max() &&
+         quota->bytes_max() == wanted.bytes_max() && quota->report_only() == wanted.report_only();
+}
+
 int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments& arguments) {
   if (arguments.size() != 1) {
     return Fail(kBadArguments,
@@ -86,14 +104,17 @@ int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments
   keywaypb::LimitSelector selector;
   selector.set_prefix(arguments[0]);
   const auto show = [&] { ShowAffectedClients(context, selector); };
-  if (const int code = CallChecked(&client, kSetQuota, request, &response, flags.is_confirmed, show);
-      code != kOk)
-    return FailQuotaCall(code, client);
+  int code = client.Connect();
+  const bool is_new = code == kOk && !IsQuotaInForce(&client, request);
+  if (is_new) code = CallChecked(&client, kSetQuota, request, &response, flags.is_confirmed, show);
+  if (code != kOk) return FailQuotaCall(code, client);
+  RecordChange(is_new);
   std::vector<std::string> limits;
   if (flags.keys != 0) limits.push_back(std::to_string(flags.keys) + (flags.keys == 1 ? " key" : " keys"));
   if (bytes != 0) limits.push_back(ShowQuotaBytes(bytes));
   return Show(context, response, [&] {
-    PrintLine("Set the quota of " + DescribeQuotaScope(arguments[0], flags.is_for_each_child) + " to " +
+    const std::string scope = DescribeQuotaScope(arguments[0], flags.is_for_each_child);
+    PrintLine((is_new ? "Set the quota of " + scope + " to " : "The quota of " + scope + " is already ") +
               Joined(limits, " and ") + (flags.is_report_only ? ", report-only." : "."));
   });
 }
@@ -106,15 +127,29 @@ int RunQuotaRemove(const Context& context, const QuotaFlags& flags, const Argume
   request.set_each_child(flags.is_for_each_child);
   keywaypb::RemoveQuotaResponse response;
   Client client(context);
-  const int code = CallChecked(&client, kRemoveQuota, request, &response, flags.is_confirmed);
-  const std::string scope = DescribeQuotaScope(arguments[0], flags.is_for_each_child);
-  if (code != kOk && client.status().code == KW_NOT_FOUND) {
-    return Fail(code,
-                "there is no quota for " + scope +
-                    ". Check the prefix in `keywayctl quota list`, and whether the rule needs --each-child");
+  keywaypb::ListQuotasResponse list;
+  const auto remove = [&] {
+    return CallChecked(&client, kRemoveQuota, request, &response, flags.is_confirmed);
+  };
+  const auto read_exists = [&](bool* exists) {
+    const int code = client.Call(kListQuotas, keywaypb::ListQuotasRequest(), &list);
+    *exists = FindQuota(list, arguments[0], flags.is_for_each_child) != nullptr;
+    return code;
+  };
+  bool has_changed = false;
+  if (const int code = RemoveRule(&client, remove, read_exists, &has_changed); code != kOk)
+    return FailQuotaCall(code, client);
+  RecordChange(has_changed);
+  if (!has_changed && FindQuota(list, arguments[0], !flags.is_for_each_child) != nullptr) {
+    std::fprintf(stderr, "Warning: the quota of %s stays. To remove it, %s --each-child.\n",
+                 DescribeQuotaScope(arguments[0], !flags.is_for_each_child).c_str(),
+                 flags.is_for_each_child ? "omit" : "add");
   }
-  if (code != kOk) return FailQuotaCall(code, client);
-  return Show(context, response, [&] { PrintLine("Removed the quota of " + scope + "."); });
+  return Show(context, response, [&] {
+    const std::string scope = DescribeQuotaScope(arguments[0], flags.is_for_each_child);
+    PrintLine(has_changed ? "Removed the quota of " + scope + "."
+                          : "There is no quota for " + scope + ". `keywayctl quota list` shows the rules.");
+  });
 }
 
 void AddQuotaRow(const keywaypb::Quota& quota, const std::string& prefix, const std::string& scope,
@@ -185,6 +220,7 @@ void AddQuotaCommands(Command* root, const Context* context) {
   AddYesFlag(quota->Add("set <prefix>", "Add or replace the storage quota of a prefix",
                         [=](const Arguments& arguments) { return RunQuotaSet(*context, *flags, arguments); }),
              &flags->is_confirmed)
+      ->SetOutput(Command::Output::kResult)
       ->Add("keys", &flags->keys, "Most live keys. 0 means no limit.")
       ->Add("bytes", &flags->bytes,
             "Most live bytes, such as 500MiB. History is not counted. 0 means no limit.")
@@ -209,6 +245,7 @@ void AddQuotaCommands(Command* root, const Context* context) {
       quota->Add("remove <prefix>", "Remove the storage quota of a prefix",
                  [=](const Arguments& arguments) { return RunQuotaRemove(*context, *flags, arguments); }),
       &flags->is_confirmed)
+      ->SetOutput(Command::Output::kResult)
       ->Add("each-child", &flags->is_for_each_child, "Remove the rule that was set with --each-child.");
 }
 

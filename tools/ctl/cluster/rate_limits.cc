@@ -22,6 +22,7 @@
 #include "keyway/detail.h"
 #include "limits/rule.h"
 #include "output/quoting.h"
+#include "output/result.h"
 #include "output/show.h"
 #include "text/ambiguous_value.h"
 
@@ -130,6 +131,31 @@ std::string FindUserMistake(const std::string& user, const keywaypb::TopResponse
          " has no account and is not among the busiest users. Check the name in `keywayctl top`";
 }
 
+// Reads the rule with this selector linearizably, even if it has expired. Returns the result of the call.
+int ReadLimit(Client* client, keywaypb::LimitSelector selector, std::optional<keywaypb::Limit>* found) {
+  if (const auto network = limits::ParseNetwork(selector.address()))
+    selector.set_address(limits::FormatNetwork(*network));
+  keywaypb::ListLimitsRequest request;
+  request.set_include_expired(true);
+  keywaypb::ListLimitsResponse list;
+  const int code = client->Call(kListLimits, request, &list);
+  for (const keywaypb::Limit& limit : list.limits()) {
+    if (limit.selector().SerializeAsString() == selector.SerializeAsString()) *found = limit;
+  }
+  return code;
+}
+
+// A failed read proves nothing, and must not keep the change from being sent. Each --expires sets a later time.
+bool IsLimitInForce(Client* client, const keywaypb::SetLimitRequest& request) {
+  std::optional<keywaypb::Limit> stored;
+  if (request.expires_in_ms() != 0 || ReadLimit(client, request.limit().selector(), &stored) != kOk ||
+      !stored)
+    return false;
+  stored->clear_id();
+  *stored->mutable_selector() = request.limit().selector();
+  return stored->SerializeAsString() == request.limit().SerializeAsString();
+}
+
 // A block is sent only after its clients have been shown and it has been confirmed.
 int SendLimit(Client* client, const keywaypb::SetLimitRequest& request, bool is_confirmed,
               keywaypb::SetLimitResponse* response) {
@@ -191,10 +217,15 @@ int RunLimitSet(const Context& context, const LimitFlags& flags, Command* comman
   request.set_expires_in_ms(std::chrono::ceil<std::chrono::milliseconds>(flags.expires).count());
   keywaypb::SetLimitResponse response;
   Client client(context);
-  if (const int code = SendLimit(&client, request, flags.is_confirmed, &response); code != kOk)
-    return FailLimitsCall(code, client);
-  const int code = Show(context, response,
-                        [&] { PrintLine("Set the limit for " + DescribeSelector(limit->selector()) + "."); });
+  int code = client.Connect();
+  const bool is_new = code == kOk && !IsLimitInForce(&client, request);
+  if (is_new) code = SendLimit(&client, request, flags.is_confirmed, &response);
+  if (code != kOk) return FailLimitsCall(code, client);
+  RecordChange(is_new);
+  code = Show(context, response, [&] {
+    PrintLine((is_new ? "Set the limit for " : "The cluster already has this limit for ") +
+              DescribeSelector(limit->selector()) + ".");
+  });
   const std::string mistake = FindUserMistake(flags.user, CheckEnforcement(&client), &client);
   if (!mistake.empty()) std::fprintf(stderr, "Warning: %s.\n", mistake.c_str());
   return code;
@@ -212,11 +243,22 @@ int RunLimitRemove(const Context& context, const LimitFlags& flags, Command* com
   const std::string selected = DescribeSelector(request.selector());
   keywaypb::RemoveLimitResponse response;
   Client client(context);
-  if (const int code = client.Call(kRemoveLimit, request, &response); code != kOk) {
-    if (client.status().code != KW_NOT_FOUND) return FailLimitsCall(code, client);
-    return Fail(code, "there is no limit for " + selected + ". `keywayctl limit list --all` shows the rules");
-  }
-  return Show(context, response, [&] { PrintLine("Removed the limit for " + selected + "."); });
+  const auto remove = [&] { return client.Call(kRemoveLimit, request, &response); };
+  const auto read_exists = [&](bool* exists) {
+    std::optional<keywaypb::Limit> stored;
+    const int code = ReadLimit(&client, request.selector(), &stored);
+    *exists = stored.has_value();
+    return code;
+  };
+  bool has_changed = false;
+  if (const int code = RemoveRule(&client, remove, read_exists, &has_changed); code != kOk)
+    return FailLimitsCall(code, client);
+  RecordChange(has_changed);
+  return Show(context, response, [&] {
+    PrintLine(has_changed
+                  ? "Removed the limit for " + selected + "."
+                  : "There is no limit for " + selected + ". `keywayctl limit list --all` shows the rules.");
+  });
 }
 
 // Returns a text such as "45s", "12m30s" or "3h5m".
@@ -306,6 +348,7 @@ int RunDisconnect(const Context& context, const LimitFlags& flags, const Argumen
     if (member.error().empty()) continue;
     errors.push_back("member " + FormatMemberName(member) + " did not confirm: " + member.error());
   }
+  RecordChange(closed_count != 0);
   const int code = Show(context, response, [&] {
     PrintLine("Closed " + std::to_string(closed_count) +
               (closed_count == 1 ? " connection." : " connections."));
@@ -316,6 +359,7 @@ int RunDisconnect(const Context& context, const LimitFlags& flags, const Argumen
 
 Command* AddSelectorFlags(Command* command, LimitFlags* flags) {
   return AddYesFlag(command, &flags->is_confirmed)
+      ->SetOutput(Command::Output::kResult)
       ->Add("for-user", &flags->user, "Match the requests of this user.")
       ->Add("address", &flags->address,
             "Match clients at this IP address or network, such as 10.0.0.0/8, or unix.")
@@ -343,6 +387,7 @@ void AddDisconnectCommand(Command* root, const Context* context) {
       root->Add("disconnect", "Close a client's connections on all members",
                 [=](const Arguments& words) { return RunDisconnect(*context, *flags, words); });
   AddYesFlag(flags->disconnect, &flags->is_confirmed)
+      ->SetOutput(Command::Output::kResult)
       ->Add("for-user", &flags->user, "Close the connections of this user.")
       ->Add("address", &flags->address,
             "Close the connections from this IP address or network, such as 10.0.0.0/8, or unix.")

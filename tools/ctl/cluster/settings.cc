@@ -6,7 +6,9 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -18,6 +20,7 @@
 #include "doctor/settings.h"
 #include "keyway/abi.h"
 #include "output/quoting.h"
+#include "output/result.h"
 #include "output/show.h"
 
 namespace keyway::ctl {
@@ -32,6 +35,7 @@ constexpr Method<keywaypb::ResetSettingRequest, keywaypb::ResetSettingResponse> 
     "/keywaypb.Settings/ResetSetting"};
 constexpr Method<keywaypb::ReloadRequest, keywaypb::ReloadResponse> kReload{"/keywaypb.Settings/Reload"};
 
+constexpr std::string_view kMaskedSecret = "***";  // A member shows this for the value of a secret option.
 constexpr const char* kDashHint = "If the value starts with a dash, put -- before the name";
 
 // Escapes text that could control the terminal. Quotes alone need no escaping, so that a list can be copied as it is.
@@ -134,6 +138,45 @@ int RunSettingsList(const Context& context, const Arguments& arguments) {
   });
 }
 
+// Returns the cluster's settings by name, with all acknowledged changes, or nothing if the member cannot prove that.
+std::optional<std::map<std::string, std::string>> ReadCurrentSettings(Client* client) {
+  etcdserverpb::MemberListRequest barrier;
+  barrier.set_linearizable(true);
+  etcdserverpb::MemberListResponse members;
+  SettingList list;
+  if (client->Call(kMemberList, barrier, &members) != kOk ||
+      client->Call(kListSettings, keywaypb::ListSettingsRequest(), &list) != kOk)
+    return std::nullopt;
+  const uint64_t current_id = members.header().member_id();
+  const auto report = std::ranges::find(list.members(), current_id, &keywaypb::MemberConfig::id);
+  if (report == list.members().end() || !report->error().empty()) return std::nullopt;
+  std::map<std::string, std::string> values;
+  for (const keywaypb::Setting& setting : list.settings()) {
+    if (!setting.is_set()) continue;
+    if (setting.is_hidden()) return std::nullopt;
+    values[setting.name()] = setting.cluster_value();
+  }
+  return values;
+}
+
+// Only a member can parse a value, so this sends the change in any case, and compares the settings before and after it.
+template <typename Request, typename Response>
+int ChangeSetting(const Context& context, const Method<Request, Response>& method, const Request& request,
+                  bool is_confirmed, Response* response, bool* has_changed) {
+  return CallSettingsService(context, [&](Client* client) {
+    if (const int code = client->Connect(); code != kOk) return code;
+    const auto before = ReadCurrentSettings(client);
+    if (const int code = CallChecked(client, method, request, response, is_confirmed); code != kOk)
+      return code;
+    // A secret is masked, so another one would look the same.
+    const bool is_secret =
+        before && before->contains(request.name()) && before->at(request.name()) == kMaskedSecret;
+    *has_changed = !before || is_secret || before != ReadCurrentSettings(client);
+    RecordChange(*has_changed);
+    return static_cast<int>(kOk);
+  });
+}
+
 int RunSettingsSet(const Context& context, bool is_confirmed, const Arguments& arguments) {
   if (arguments.size() != 2) {
     return Fail(kBadArguments,
@@ -146,12 +189,14 @@ int RunSettingsSet(const Context& context, bool is_confirmed, const Arguments& a
   request.set_name(arguments[0]);
   request.set_value(arguments[1]);
   keywaypb::SetSettingResponse response;
-  const auto call = [&](Client* client) {
-    return CallChecked(client, kSetSetting, request, &response, is_confirmed);
-  };
-  if (const int code = CallSettingsService(context, call); code != kOk) return code;
+  bool has_changed = false;
+  if (const int code = ChangeSetting(context, kSetSetting, request, is_confirmed, &response, &has_changed);
+      code != kOk)
+    return code;
   return Show(context, response, [&] {
-    PrintLine("Set " + arguments[0] + " to " + ShowSettingText(arguments[1]) + " for the cluster.");
+    const std::string value = ShowSettingText(arguments[1]);
+    PrintLine(has_changed ? "Set " + arguments[0] + " to " + value + " for the cluster."
+                          : "The cluster setting " + arguments[0] + " is already " + value + ".");
   });
 }
 
@@ -162,12 +207,15 @@ int RunSettingsReset(const Context& context, bool is_confirmed, const Arguments&
   keywaypb::ResetSettingRequest request;
   request.set_name(arguments[0]);
   keywaypb::ResetSettingResponse response;
-  const auto call = [&](Client* client) {
-    return CallChecked(client, kResetSetting, request, &response, is_confirmed);
-  };
-  if (const int code = CallSettingsService(context, call); code != kOk) return code;
+  bool has_changed = false;
+  if (const int code = ChangeSetting(context, kResetSetting, request, is_confirmed, &response, &has_changed);
+      code != kOk)
+    return code;
   return Show(context, response, [&] {
-    PrintLine("Reset " + ShowSettingText(arguments[0]) + ". Each member uses its own configuration again.");
+    const std::string name = ShowSettingText(arguments[0]);
+    PrintLine(has_changed
+                  ? "Reset " + name + ". Each member uses its own configuration again."
+                  : "The cluster has no setting " + name + ". Each member uses its own configuration.");
   });
 }
 
@@ -195,7 +243,7 @@ void PrintReloads(const Flags& flags, const std::vector<ReloadAnswer>& answers) 
                ShowSettingText(Joined(reload.warnings(), " "))});
     if (!flags.is_json() && !flags.wants_table(false)) PrintReloadLines(answer);
   }
-  if (flags.is_json()) PrintJson(json);
+  if (flags.is_json()) PrintJson({{"endpoints", json}});
   if (flags.wants_table(false)) Print(table.ToString());
 }
 
@@ -214,6 +262,7 @@ int RunReload(const Context& context, bool of_cluster, const Arguments& argument
     answer.endpoint = endpoint;
     answer.code = client.Call(kReload, keywaypb::ReloadRequest(), &answer.response);
     if (answer.code != kOk) answer.error = ExplainSettingsError(client);
+    RecordChange(!answer.response.applied().empty());
   }
   PrintReloads(flags, answers);
   std::fflush(stdout);
@@ -243,7 +292,7 @@ void AddSettingsCommands(Command* root, const Context* context) {
   Command* const set =
       settings->Add("set <name> <value>", "Override an option on all members",
                     [=](const Arguments& words) { return RunSettingsSet(*context, *is_confirmed, words); });
-  AddYesFlag(set, is_confirmed.get());
+  AddYesFlag(set, is_confirmed.get())->SetOutput(Command::Output::kResult);
   set->OfferFirstArguments(names);
   set->SetUnknownFlagHint(kDashHint);
   set->Explain(
@@ -253,11 +302,12 @@ void AddSettingsCommands(Command* root, const Context* context) {
   Command* const reset = settings->Add(
       "reset <name>", "Remove a cluster setting, so that each member uses its own configuration",
       [=](const Arguments& words) { return RunSettingsReset(*context, *is_confirmed, words); });
-  AddYesFlag(reset, is_confirmed.get())->OfferFirstArguments(names);
+  AddYesFlag(reset, is_confirmed.get())->SetOutput(Command::Output::kResult)->OfferFirstArguments(names);
 
   const auto of_cluster = std::make_shared<bool>(false);
   root->Add("reload", "Make members read their configuration files again",
             [=](const Arguments& arguments) { return RunReload(*context, *of_cluster, arguments); })
+      ->SetOutput(Command::Output::kResult)
       ->Add("cluster", of_cluster.get(), "Reload all members of the cluster instead of only --endpoints.")
       ->Explain(
           "Live options apply at once, and other changes wait for a restart. A member with an invalid file "

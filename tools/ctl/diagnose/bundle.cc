@@ -4,6 +4,7 @@
 // secrets: what an option named like one holds is left out, and so is what a URL has before its host. The rules for
 // identities are left out too, because they name people.
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -11,6 +12,7 @@
 #include <cstdio>
 #include <cstring>
 #include <ctime>
+#include <fstream>
 #include <map>
 
 #include "commands.h"
@@ -19,10 +21,22 @@
 #include "cluster/quota.h"
 #include "cluster/rate_limits.h"
 #include "diagnose/survey.h"
+#include "output/result.h"
 #include "text/calendar_time.h"
 
 namespace keyway::ctl {
 namespace {
+
+constexpr std::string_view kBundleFolderPrefix = "keyway-support-";
+
+bool IsEarlierBundle(const std::string& path) {
+  struct stat status = {};
+  if (::lstat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return false;
+  constexpr size_t kMagicAt = 257;
+  std::string head(512, '\0');
+  std::ifstream(path, std::ios::binary).read(head.data(), std::ssize(head));
+  return head.starts_with(kBundleFolderPrefix) && head.substr(kMagicAt).starts_with("ustar");
+}
 
 // A file in the format of ustar.
 class Tar {
@@ -55,7 +69,19 @@ class Tar {
     bytes_.resize((bytes_.size() + 511) / 512 * 512);
   }
 
+  // Replaces an earlier bundle, and no other file. It sets errno if it fails.
   bool WriteTo(const std::string& path) const {
+    if (!IsEarlierBundle(path)) return CreateFile(path);
+    const std::string part = path + "." + std::to_string(::getpid()) + ".part";
+    if (CreateFile(part) && ::rename(part.c_str(), path.c_str()) == 0) return true;
+    const int cause = errno;
+    if (cause != EEXIST) ::unlink(part.c_str());
+    errno = cause;
+    return false;
+  }
+
+ private:
+  bool CreateFile(const std::string& path) const {
     const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return false;
     std::FILE* const file = ::fdopen(fd, "wb");
@@ -66,7 +92,6 @@ class Tar {
     return std::fclose(file) == 0 && is_written;
   }
 
- private:
   const std::string folder_;
   std::string bytes_;
 };
@@ -143,7 +168,7 @@ std::string DirectoryNameOf(const MemberView& member) {
 int RunBundle(const Context& context, const Arguments& arguments) {
   if (arguments.size() > 1)
     return Fail(kBadArguments, "support-bundle accepts at most one argument, the output file");
-  const std::string folder = FormatCalendarTime("keyway-support-%Y%m%d-%H%M%S", std::time(nullptr));
+  const std::string folder = std::string(kBundleFolderPrefix) + FormatCalendarTime("%Y%m%d-%H%M%S", std::time(nullptr));
   const std::string path = arguments.empty() ? folder + std::string(".tar") : arguments[0];
   Survey survey;
   if (const int code = TakeSurvey(context, &survey); code != kOk) return code;
@@ -177,6 +202,8 @@ int RunBundle(const Context& context, const Arguments& arguments) {
   }
   tar.Add("members.json", list.dump(2) + "\n");
   if (!tar.WriteTo(path)) return Fail(kError, "cannot create " + path + ": " + std::strerror(errno));
+  RecordChange(true);
+  AddToResult({{"file", path}});
   PrintLine("Wrote " + path + " with the state of " + std::to_string(members.size()) +
             " members. It contains no logs: attach each member's log for the time of the problem.");
   return kOk;
@@ -187,7 +214,8 @@ int RunBundle(const Context& context, const Arguments& arguments) {
 void AddBundleCommand(Command* root, const Context* context) {
   root->Add("support-bundle [file]",
             "Save cluster diagnostics to a tar file, without keys, values or secrets",
-            [=](const Arguments& words) { return RunBundle(ShareLogin(AllowLocalLogin(*context)), words); });
+            [=](const Arguments& words) { return RunBundle(ShareLogin(AllowLocalLogin(*context)), words); })
+      ->SetOutput(Command::Output::kResult);
 }
 
 }  // namespace keyway::ctl

@@ -285,6 +285,7 @@ void AddCheck(Command* check, const char* name, const char* help, const char* pr
 
 void AddCheckCommands(Command* root, const Context* context) {
   Command* const check = root->Add("check", "Measure a cluster's performance");
+  check->SetOutput(Command::Output::kText);
   AddCheck(check, "perf", "Check write throughput and latency for 60 seconds", "/etcdctl-check-perf/",
            context, RunPerf);
   AddCheck(check, "datascale", "Measure the memory that a member needs for many keys",

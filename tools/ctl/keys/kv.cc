@@ -131,7 +131,7 @@ int RunCompact(const Context& context, bool is_physical, const Arguments& argume
   etcdserverpb::CompactionResponse response;
   const int code = client.Call(kCompact, request, &response);
   if (code != kOk) return client.Report(code);
-  PrintLine("compacted revision " + std::to_string(revision));
+  IsStdoutReservedForJson() ? PrintJson(ToJson(response)) : PrintLine("compacted revision " + std::to_string(revision));
   return kOk;
 }
 

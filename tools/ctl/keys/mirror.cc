@@ -241,6 +241,7 @@ void AddMirrorCommand(Command* root, const Context* context) {
   auto flags = std::make_shared<MirrorFlags>();
   Command* const mirror = root->Add("make-mirror <destination>", "Copy keys to another cluster and keep them up to date",
             [=](const Arguments& words) { return RunMirror(*context, *flags, words); });
+  mirror->SetOutput(Command::Output::kText);
   AddClearTextFlag(mirror, &flags->allows_clear_text);
   mirror->Add("prefix", &flags->prefix, "Mirror only keys with this prefix.")
       ->Add("rev", &flags->revision,

@@ -11,6 +11,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "keys/kv.h"
+#include "output/output.h"
 
 namespace keyway::ctl {
 namespace {
@@ -191,7 +192,7 @@ std::string ParseOperation(const std::string& line, etcdserverpb::RequestOp* out
 
 std::string ParseTxn(std::istream* input, bool is_interactive, etcdserverpb::TxnRequest* out) {
   const auto ask = [&](const char* what) {
-    if (is_interactive) std::printf("%s\n", what);
+    if (is_interactive) PrintLine(what);
   };
   ask("compares:");
   std::string error =

@@ -185,12 +185,19 @@ absl::Status Cluster::ReplaceMemberRoles(const Roles& current, const Roles& want
   return absl::OkStatus();
 }
 
-absl::Status Cluster::ForgetOtherCluster() {
+absl::StatusOr<bool> Cluster::ForgetOtherCluster() {
   KW_ASSIGN_OR_RETURN(const auto roles, ListRoles());
   KW_RETURN_IF_ERROR(ReplaceMemberRoles(roles, {}));
-  return RemoveNotes({NoteKind::kVerified, NoteKind::kPrimarySeen, NoteKind::kPeakRate, NoteKind::kDiverged,
-                      NoteKind::kTakeover, NoteKind::kWayBackExpected, NoteKind::kSecondTrialExpected,
-                      NoteKind::kFencedUsers});
+  bool had_records =
+      std::ranges::any_of(roles, [](const std::string& role) { return role.starts_with(kMemberRolePrefix); });
+  for (const NoteKind kind : {NoteKind::kVerified, NoteKind::kPrimarySeen, NoteKind::kPeakRate,
+                              NoteKind::kDiverged, NoteKind::kTakeover, NoteKind::kWayBackExpected,
+                              NoteKind::kSecondTrialExpected, NoteKind::kFencedUsers}) {
+    KW_ASSIGN_OR_RETURN(const auto ids, ListNotes(kind));
+    for (const int64_t id : ids) KW_RETURN_IF_ERROR(RevokeLease(id));
+    had_records = had_records || !ids.empty();
+  }
+  return had_records;
 }
 
 absl::Status Cluster::Explain(int code) const {

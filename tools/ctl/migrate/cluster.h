@@ -70,8 +70,8 @@ class Cluster {
   std::vector<std::string> DiscoverMembers(Cluster* other);
   // Makes this cluster, if it is a copy, remember the voters of `other`.
   absl::Status RecordMembersOf(Cluster* other);
-  // Removes the roles and notes that only a running migration needs.
-  absl::Status ForgetOtherCluster();
+  // Removes the roles and notes that only a running migration needs. Returns whether there were any.
+  absl::StatusOr<bool> ForgetOtherCluster();
 
   // Use these two instead of the client's, because a discovery replaces the client.
   absl::Status Connect() { return Explain(UpdateClient().Connect()); }

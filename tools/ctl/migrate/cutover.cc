@@ -12,6 +12,7 @@
 #include "migrate/subcommands.h"
 #include "migrate/verify.h"
 #include "output/output.h"
+#include "output/result.h"
 
 namespace keyway::ctl::migrate {
 namespace {
@@ -231,7 +232,7 @@ class Cutover final : public CutoverActions {
   absl::Status OpenTarget() {
     KW_RETURN_IF_ERROR(MarkTarget(&Marks::is_copy, false));
     opened_ = Clock::now();
-    if (facts_.keeps_source) KW_RETURN_IF_ERROR(target_->ForgetOtherCluster());
+    if (facts_.keeps_source) KW_RETURN_IF_ERROR(target_->ForgetOtherCluster().status());
     return facts_.keeps_source && !skips_users_ ? RecordRelease(/*records_users=*/true) : absl::OkStatus();
   }
 
@@ -418,6 +419,7 @@ void PrintSwitch(Cluster* target, const Cutover& cutover) {
 
 absl::Status RunCutover(Clusters* clusters, const MigrationFlags& flags) {
   const Side target = flags.goes_back ? Side::kOld : Side::kNew;
+  RecordChange(false);
   const Observation seen = Observe(clusters);
   if (seen.situation == Situation{Phase::kTakingOver, target})
     return RunTakeover(clusters, target, seen, flags);
@@ -436,6 +438,7 @@ absl::Status RunCutover(Clusters* clusters, const MigrationFlags& flags) {
   WarnOfChangedUsers(clusters, seen);
   if (flags.is_dry_run) return absl::OkStatus();
   KW_RETURN_IF_ERROR(Confirm(flags, "Switch now?"));
+  RecordChange(true);
   std::signal(SIGHUP, SIG_IGN);  // A lost terminal must not leave the source fenced.
   const Interrupts interrupts;
   CutoverLock lock(clusters);
@@ -473,14 +476,21 @@ absl::Status RunFinish(Clusters* clusters, const MigrationFlags& flags) {
   KW_ASSIGN_OR_RETURN(const auto steps, PlanCutover(facts));
   if (steps.empty()) {
     KW_RETURN_IF_ERROR(RefuseSecondWriter(clusters, seen));
+    RecordChange(false);
     Announce("Migration complete: the new cluster already serves. " + ExplainSituation(seen.situation));
     return absl::OkStatus();
   }
   CutoverLock lock(clusters, facts.target);
   KW_RETURN_IF_ERROR(lock.Acquire(seen));
+  Cluster& target = (*clusters)[facts.target];
+  KW_ASSIGN_OR_RETURN(const auto earlier_revision, target.ReadRevision());
+  KW_ASSIGN_OR_RETURN(const auto earlier_leases, target.ListLeases());
   Cutover cutover(clusters, &lock, facts, flags, steps.size());
   KW_RETURN_IF_ERROR(RunCutoverSteps(facts, steps, &cutover).error);
   KW_RETURN_IF_ERROR(lock.CheckHeld());
+  const absl::StatusOr<LeaseIds> leases = target.ListLeases();
+  RecordChange(seen.situation.phase != Phase::kFinished || cutover.verified_revision() != earlier_revision ||
+               cutover.has_copied_users() || !leases.ok() || *leases != earlier_leases);
   if (cutover.has_copied_users()) PrintLine("Copied the changes to users and roles.");
   std::vector<std::string> lines = CompareSettings(clusters);
   if (cutover.has_skipped_users()) {
@@ -539,6 +549,7 @@ absl::Status RunUnfence(Clusters* clusters) {
   KW_ASSIGN_OR_RETURN(const auto revision,
                       VerifyCopy(&(*clusters)[situation.primary], &copy, helper.verified_revision()));
   KW_RETURN_IF_ERROR(lock.CheckHeld());
+  RecordChange(situation.phase != Phase::kFollowing);
   Announce(absl::StrCat(
       situation.phase == Phase::kFollowing ? "There was no fence to lift" : "The fence is lifted", ", and ",
       copy.name(), " has caught up at revision ", revision,

@@ -4,6 +4,7 @@
 #include "migrate/subcommands.h"
 #include "migrate/verify.h"
 #include "output/output.h"
+#include "output/result.h"
 
 namespace keyway::ctl::migrate {
 
@@ -24,7 +25,8 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
     }
     CutoverLock lock(clusters, situation.primary);
     KW_RETURN_IF_ERROR(lock.Acquire(seen));
-    KW_RETURN_IF_ERROR(primary.ForgetOtherCluster());
+    KW_ASSIGN_OR_RETURN(const auto had_records, primary.ForgetOtherCluster());
+    RecordChange(had_records);
     Announce("The migration has ended. Keep clients away from " + copy.name() + ", which was not fenced.");
     return absl::OkStatus();
   }
@@ -63,11 +65,13 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
     Warn(absl::StrCat("Warning: ", copy.name(),
                       " is unreachable, and was not fenced. Keep its clients away from it."));
   }
-  KW_RETURN_IF_ERROR(primary.ForgetOtherCluster());
+  KW_ASSIGN_OR_RETURN(const auto had_records, primary.ForgetOtherCluster());
   KW_RETURN_IF_ERROR(lock.SetMark(situation.primary, &Marks::has_taken_over, false));
+  const Observation now = Observe(clusters);
+  RecordChange(had_records || now.marks != seen.marks);
   Announce(ExplainSituation({Phase::kEnded, situation.primary}));
   // A client may have written between the check and the fence.
-  return writers.ok() ? CheckSingleWriter(clusters, Observe(clusters)) : absl::OkStatus();
+  return writers.ok() ? CheckSingleWriter(clusters, now) : absl::OkStatus();
 }
 
 }  // namespace keyway::ctl::migrate

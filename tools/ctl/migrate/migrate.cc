@@ -3,12 +3,14 @@
 // The flags and subcommands of `keywayctl migrate`, and the first contact with the two clusters. README.md has the design.
 #include <thread>
 
+#include "cli/etcd_names.h"
 #include "commands.h"
 #include "migrate/initial_copy.h"
 #include "migrate/migrate_source.h"
 #include "migrate/subcommands.h"
 #include "offline/restore_place.h"
 #include "output/output.h"
+#include "output/result.h"
 
 namespace keyway::ctl {
 namespace migrate {
@@ -33,7 +35,12 @@ using Subcommand = std::function<int(Clusters* clusters, const CommandLine& line
 // Unlike Fail(), this keeps the lines of a list.
 int ReportResult(const absl::Status& status) {
   if (status.ok()) return kOk;
-  Warn(absl::StrCat("Error: ", status.message()));
+  std::string error = MessageOf(status);
+  if (absl::IsUnavailable(status) && IsResultPending())
+    error +=
+        "\nIf a change got no response, its outcome is unknown. `keywayctl migrate status` shows the state.";
+  RecordError(error);
+  Warn("Error: " + error);
   return absl::IsInvalidArgument(status) ? kBadArguments : kError;
 }
 
@@ -98,6 +105,7 @@ absl::StatusOr<bool> CopyIfNeeded(Clusters* clusters, const MigrationFlags& flag
   KW_RETURN_IF_ERROR(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
   if (checks) KW_RETURN_IF_ERROR(RunCheck(clusters, flags));
   KW_RETURN_IF_ERROR(MakeInitialCopy(&clusters->old_side, flags.place));
+  RecordChange(true);
   return true;
 }
 
@@ -133,6 +141,7 @@ absl::Status Restart(Clusters* clusters, const MigrationFlags& flags) {
   KW_RETURN_IF_ERROR(CheckOldClusterServes(&clusters->old_side));
   if (!flags.joins) KW_RETURN_IF_ERROR(CheckCopyStaysEncrypted(&clusters->old_side, flags.place));
   KW_ASSIGN_OR_RETURN(const auto kept, SetDataAside(flags.place));
+  RecordChange(!kept.empty() || !flags.joins);
   if (!kept.empty()) Announce("The earlier data is kept in " + Joined(kept, " and ") + ".");
   if (flags.joins) {
     Announce("This member gets its data from the others when it starts.");
@@ -211,6 +220,7 @@ void AddTrialCommands(const CommandBuilder& builder, Command* parent) {
            [](Clusters* clusters, const CommandLine& line) {
              return ReportResult(RunCheck(clusters, line.flags));
            })
+      ->SetOutput(Command::Output::kJson)
       ->Add("back", &flags->goes_back, "Check the way from the new cluster back to the old one.")
       ->Explain(
           "The command reads every key of the source, and changes nothing. It takes the destination's "
@@ -219,6 +229,7 @@ void AddTrialCommands(const CommandBuilder& builder, Command* parent) {
   builder
       .Add(parent, "trial", "Keep a read-only copy current, and verify it, until the migration ends",
            RunTrialCommand)
+      ->SetOutput(Command::Output::kText)
       ->Add("verify-interval", &flags->verify_interval, "Time between two comparisons of every key.")
       ->Add("metrics-address", &flags->metrics_address,
             "Serve Prometheus metrics at this HOST:PORT, without TLS.")
@@ -229,6 +240,7 @@ void AddTrialCommands(const CommandBuilder& builder, Command* parent) {
   builder
       .Add(parent, "status", "Show the phase, the lag, the last verified revision and any foreign writes",
            AdaptSubcommand(RunStatus))
+      ->SetOutput(Command::Output::kJson)
       ->Add("verify", &flags->verifies, "Compare every key now.")
       ->Explain("The command exits with status 1 if the migration has a problem.");
   builder
@@ -276,6 +288,8 @@ void AddMigrateCommand(Command* root, const Context* context) {
   Command* const command =
       builder.Add(root, "migrate", "Try Keyway beside a running etcd cluster, switch over, and switch back",
                   migrate::RunFinishCommand);
+  // etcdutl has a command of this name, which prints no result.
+  if (ProgramName() != "etcdutl") command->SetOutput(Command::Output::kResult);
   line->source.AddFlagsTo(command);
   command
       ->Add("finish", &line->finishes,

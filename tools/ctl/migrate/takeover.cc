@@ -7,6 +7,7 @@
 #include "migrate/leases.h"
 #include "migrate/subcommands.h"
 #include "output/output.h"
+#include "output/result.h"
 
 namespace keyway::ctl::migrate {
 namespace {
@@ -169,6 +170,7 @@ absl::Status RunTakeover(Clusters* clusters, Side side, const Observation& seen,
     return {status.code(),
             absl::StrCat(status.message(), "\n", ExplainSituation(Observe(clusters).situation))};
   }
+  RecordChange(true);
   Announce(ExplainSituation({Phase::kTakenOver, side}));
   return absl::OkStatus();
 }

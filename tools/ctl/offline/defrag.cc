@@ -8,6 +8,7 @@
 #include "offline/keywayd.h"
 #include "offline/master_keys.h"
 #include "offline/recovery_report.h"
+#include "output/json.h"
 #include "output/output.h"
 #include "status/propagate.h"
 
@@ -24,6 +25,9 @@ absl::Status Defrag(const std::string& data_directory, const std::string& config
   NoteDamagedCheckpoint(copied);
   PrintExtraLine(std::format("Finished defragmenting {}: the store takes {} instead of {}", copied.data_dir,
                              ByteSize(copied.to.disk_bytes), ByteSize(copied.from.disk_bytes)));
+  if (IsStdoutReservedForJson()) {
+    PrintJson({{"data_dir", copied.data_dir}, {"bytes_before", copied.from.disk_bytes}, {"bytes_after", copied.to.disk_bytes}});
+  }
   return absl::OkStatus();
 }
 

@@ -19,6 +19,7 @@
 #include "output/progress.h"
 #include "offline/recovery_report.h"
 #include "keyway/closed_prefix.h"
+#include "output/result.h"
 #include "prefix/closed_prefixes.h"
 #include "snapshot/snapshot_encryption.h"
 #include "status/propagate.h"
@@ -144,6 +145,8 @@ int RunExport(const std::string& path, const ExportFlags& flags, const OutputFla
   const auto plan = Export(path, flags, output.is_encrypted() || output_flags.allows_clear_text, &output);
   const std::string error = plan.ok() ? output.Keep(output_flags.replaces) : MessageOf(plan.status());
   if (!error.empty()) return Fail(kError, error);
+  RecordChange(true);
+  AddToResult({{"file", path}, {"revision", plan->revision}});
   PrintLine(std::format("Exported to {}, up to revision {}; last entry: term {}, index {}", path, plan->revision, plan->term,
                         plan->index));
   std::fflush(stdout);
@@ -162,6 +165,7 @@ Command* AddExportCommand(Command* root, const Command::Run& save, OutputFlags* 
               if (arguments.size() != 1) return Fail(kBadArguments, "specify exactly one output file");
               return RunExport(arguments[0], *flags, *output);
             })
+      ->SetOutput(Command::Output::kResult)
       ->Add("data-dir", &flags->data_directory,
             "The data directory of a stopped member. It is read and not changed.")
       ->Add("config", &flags->config_file,

@@ -23,6 +23,7 @@
 #include "output/output.h"
 #include "offline/recovery_report.h"
 #include "client/socket.h"
+#include "output/result.h"
 #include "status/propagate.h"
 
 namespace keyway::ctl {
@@ -95,10 +96,10 @@ BackupComparison CompareWithBackup(const Context& context, const RecoverFlags& f
 
 Json AsJson(const RecoveryPlan& plan, const BackupComparison& backup) {
   return {{"name", plan.name},
-          {"old_cluster", HexId(plan.old_cluster_id)},
-          {"old_member", HexId(plan.old_member_id)},
-          {"cluster", HexId(plan.cluster_id)},
-          {"member", HexId(plan.member_id)},
+          {"old_cluster_id", HexId(plan.old_cluster_id)},
+          {"old_member_id", HexId(plan.old_member_id)},
+          {"cluster_id", HexId(plan.cluster_id)},
+          {"member_id", HexId(plan.member_id)},
           {"revision", plan.revision},
           {"next_revision", plan.next_revision},
           {"term", plan.term},
@@ -161,7 +162,7 @@ int Compare(const Context& context, const RecoverFlags& flags) {
     ExplainWhatItHas(*plan, backup);
   }
   for (Json& one : all) one["is_latest"] = one["data_dir"] == latest;
-  context.flags.is_json() ? PrintJson(all)
+  context.flags.is_json() ? PrintJson({{"members", all}})
                           : PrintLine("Recover " + latest + ": it has the newest usable data.");
   return kOk;
 }
@@ -222,6 +223,7 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
     return Fail(kBadArguments,
                 "only one member can be recovered. Add --dry-run to find the one with the newest data");
   }
+  RecordChange(false);
   if (directories.size() > 1) return Compare(context, flags);
   Keywayd keywayd;
   const absl::StatusOr<RecoveryPlan> plan = PlanRecovery(flags, directories.empty() ? "" : directories[0], &keywayd);
@@ -247,6 +249,7 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
     return Fail(kError, "nothing was changed. To confirm, type yes or add --yes");
   const auto recovered = keywayd.Proceed<protocol::Recovered>("recovering", flags.accepts_loss);
   if (!recovered.ok()) return Fail(kError, MessageOf(recovered.status()));
+  RecordChange(true);
   if (context.flags.is_json()) return kOk;
   if (const std::string& damaged = recovered->damaged_store; !damaged.empty()) {
     PrintLine("The damaged store was moved to " + damaged + ". Keep it until you have checked the data.");
@@ -288,6 +291,7 @@ void AddRecoverCommand(Command* member, const Context* context) {
                 "lost.")
           ->Add("accept-data-loss", &flags->accepts_loss,
                 "Recover even if most or all of this member's data is unreadable. That data is lost.");
+  recover->SetOutput(Command::Output::kResult);
   AddKeyFileFlag(recover, "Master keys that open an encrypted --data-dir.");
 }
 

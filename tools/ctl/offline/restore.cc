@@ -41,6 +41,7 @@
 #include "offline/restore_quota.h"
 #include "offline/restore_report.h"
 #include "offline/restore_revisions.h"
+#include "output/result.h"
 #include "snapshot/snapshot_encryption.h"
 #include "status/propagate.h"
 
@@ -490,8 +491,10 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         const bool is_directory = fs::is_directory(arguments[0], code);
         from->files = {arguments[0] + (is_directory ? "/member/snap/db" : "")};
         if (const std::string error = AdoptBase(from.get()); !error.empty()) return Fail(kError, error);
+        RecordChange(true);  // An import only succeeds into an empty directory.
         return RunRestore(*context, *from, BackupFile::Checksum::kIfThere);
       });
+  import->SetOutput(Command::Output::kResult);
   AddRestoreFlags(import, from.get(), "It needs --mark-compacted.", "It needs --bump-revision.");
   AddKeyFileFlag(import,
                  "Master keys with which the new data directory is encrypted, if there is no --config.");

@@ -9,6 +9,7 @@
 #include "host/common/installation.h"
 #include "offline/master_keys.h"
 #include "output/output.h"
+#include "output/result.h"
 
 namespace keyway::ctl {
 namespace {
@@ -21,6 +22,7 @@ int RunRewrite(const Context& context, protocol::Rewrite work) {
   if (!opened.ok()) return Fail(kInvalidInput, MessageOf(opened));
   const absl::StatusOr<protocol::Copied> copied = keywayd.Proceed<protocol::Copied>();
   if (!copied.ok()) return Fail(kError, MessageOf(copied.status()));
+  RecordChange(true);
   NoteDamagedCheckpoint(*copied);
   const std::string &source = copied->from.directory, &destination = copied->to.directory;
   protocol::TableSum total;
@@ -82,6 +84,7 @@ void AddStoreCommands(Command* root, const Context* context) {
               "An option of the new plugin as KEY=VALUE. dir=PATH is required, and must be empty or missing.")
           ->Add("plugin-dir", &flags->plugin_directory,
                 "The directory of the plugins. The default is ../lib/keyway/plugins, relative to keywayctl.");
+  rewrite->SetOutput(Command::Output::kResult);
   AddKeyFileFlag(rewrite,
                  "Master keys that open an encrypted store. The copy is then encrypted with the first one.");
 }

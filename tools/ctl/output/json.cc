@@ -4,8 +4,10 @@
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/dynamic_message.h>
 
+#include <cstdio>
 #include <memory>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_replace.h"
 #include "cli/context.h"
 #include "descriptors.h"
@@ -18,10 +20,33 @@ namespace {
 
 namespace proto = google::protobuf;
 
-Json FromMessage(const proto::Message& message);
+enum class JsonStyle : uint8_t { kEtcd, kOwn };
+
+Json FromMessage(const proto::Message& message, JsonStyle style);
+
+std::string NameOwnField(const proto::FieldDescriptor& field) {
+  const std::string& name = field.name();
+  if (name == "ID" || name == "memberID") return "member_id";
+  if (field.full_name() == "mvccpb.KeyValue.lease") return "lease_id";
+  std::string words;
+  for (const char c : absl::StrReplaceAll(name, {{"URL", "Url"}, {"ID", "Id"}})) {
+    if (absl::ascii_isupper(c) && !words.empty()) words += '_';
+    words += absl::ascii_tolower(c);
+  }
+  return words;
+}
+
+// JavaScript and jq round numbers of 64 bits, so an ID must be a string.
+Json FormatOwnValue(const std::string& name, Json value) {
+  if (!value.is_number_integer()) return value;
+  if (name == "lease_id") return PaddedHexId(value.get<uint64_t>());
+  const bool is_id = name == "id" || name.ends_with("_id") || name == "leader" || name == "lagging_members" ||
+                     name == "disconnected_peers";
+  return is_id ? Json(HexId(value.get<uint64_t>())) : value;
+}
 
 // One value of a field: the only one, or that at `index` of a repeated one.
-Json FromField(const proto::Message& message, const proto::FieldDescriptor* field, int index) {
+Json FromField(const proto::Message& message, const proto::FieldDescriptor* field, int index, JsonStyle style) {
   const proto::Reflection& of = *message.GetReflection();
   const bool is_one = !field->is_repeated();
   std::string scratch;
@@ -45,7 +70,8 @@ Json FromField(const proto::Message& message, const proto::FieldDescriptor* fiel
     }
     case proto::FieldDescriptor::CPPTYPE_MESSAGE:
       return FromMessage(is_one ? of.GetMessage(message, field)
-                                : of.GetRepeatedMessage(message, field, index));
+                                : of.GetRepeatedMessage(message, field, index),
+                         style);
     case proto::FieldDescriptor::CPPTYPE_DOUBLE:
       return is_one ? of.GetDouble(message, field) : of.GetRepeatedDouble(message, field, index);
     case proto::FieldDescriptor::CPPTYPE_FLOAT:
@@ -54,7 +80,7 @@ Json FromField(const proto::Message& message, const proto::FieldDescriptor* fiel
   return nullptr;
 }
 
-Json FromMessage(const proto::Message& message) {
+Json FromMessage(const proto::Message& message, JsonStyle style) {
   const proto::Reflection& of = *message.GetReflection();
   const proto::Descriptor& type = *message.GetDescriptor();
   Json out = Json::object();
@@ -62,16 +88,21 @@ Json FromMessage(const proto::Message& message) {
     const proto::FieldDescriptor* const field = type.field(i);
     // The format is that of etcdctl 3.7, which does not know this field.
     if (field->full_name() == "etcdserverpb.ResponseHeader.leader_id") continue;
+    const std::string name = style == JsonStyle::kOwn ? NameOwnField(*field) : field->name();
+    const auto read = [&](int index) {
+      Json value = FromField(message, field, index, style);
+      return style == JsonStyle::kOwn ? FormatOwnValue(name, std::move(value)) : value;
+    };
     if (!field->is_repeated()) {
-      if (of.HasField(message, field)) out[field->name()] = FromField(message, field, 0);
+      if (of.HasField(message, field)) out[name] = read(0);
       continue;
     }
     for (int j = 0; j < of.FieldSize(message, field); ++j) {
-      Json item = FromField(message, field, j);
+      Json item = read(j);
       if (field->is_map()) {
-        out[field->name()][item.value("key", "")] = item["value"];
+        out[name][item.value("key", "")] = item["value"];
       } else {
-        out[field->name()].push_back(std::move(item));
+        out[name].push_back(std::move(item));
       }
     }
   }
@@ -79,15 +110,21 @@ Json FromMessage(const proto::Message& message) {
   return type.name() == "ResponseOp" ? Json{{"Response", out}} : out;
 }
 
-}  // namespace
-
-Json ToJson(const proto::MessageLite& message) {
+Json FromLiteMessage(const proto::MessageLite& message, JsonStyle style) {
   static proto::DynamicMessageFactory factory;
   const proto::Descriptor* const type = Descriptors().FindMessageTypeByName(message.GetTypeName());
   const std::unique_ptr<proto::Message> dynamic(factory.GetPrototype(type)->New());
   (void)dynamic->ParseFromString(message.SerializeAsString());  // The types are the same.
-  return FromMessage(*dynamic);
+  return FromMessage(*dynamic, style);
 }
+
+}  // namespace
+
+Json ToJson(const proto::MessageLite& message) {
+  return FromLiteMessage(message, message.GetTypeName().starts_with("keywaypb.") ? JsonStyle::kOwn : JsonStyle::kEtcd);
+}
+
+Json ToOwnJson(const proto::MessageLite& message) { return FromLiteMessage(message, JsonStyle::kOwn); }
 
 Json ToJson(const etcdserverpb::WatchResponse& response) {
   Json events = Json::array();
@@ -145,7 +182,8 @@ void PrintJson(const Json& json) {
   if (IsJsonResultPending()) return AddToResult(json);
   const std::string text = json.dump(-1, ' ', false, Json::error_handler_t::replace);
   // As Go does, so that the text can stand in a page of HTML.
-  PrintRawLine(absl::StrReplaceAll(text, {{"<", "\\u003c"}, {">", "\\u003e"}, {"&", "\\u0026"}}));
+  const std::string line = absl::StrReplaceAll(text, {{"<", "\\u003c"}, {">", "\\u003e"}, {"&", "\\u0026"}}) + "\n";
+  std::fwrite(line.data(), 1, line.size(), stdout);
 }
 
 }  // namespace keyway::ctl

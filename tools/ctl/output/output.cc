@@ -2,6 +2,7 @@
 #include "output/output.h"
 
 #include <algorithm>
+#include <atomic>
 #include <cmath>
 #include <cstdint>
 #include <cstdio>
@@ -10,10 +11,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "keyway/utf8.hpp"
-#include "output/result.h"
 
 namespace keyway::ctl {
 namespace {
+
+std::atomic<bool> is_stdout_reserved = false;
 
 bool IsNumber(std::string_view text) {
   return !text.empty() && text.find_first_not_of("0123456789.-%") == std::string_view::npos;
@@ -120,8 +122,12 @@ std::string Table::ToLines() const {
   return out;
 }
 
+void ReserveStdoutForJson() { is_stdout_reserved = true; }
+
+bool IsStdoutReservedForJson() { return is_stdout_reserved; }
+
 void Print(std::string_view bytes) {
-  std::fwrite(bytes.data(), 1, bytes.size(), IsJsonResultPending() ? stderr : stdout);
+  std::fwrite(bytes.data(), 1, bytes.size(), is_stdout_reserved ? stderr : stdout);
 }
 
 void PrintRawLine(std::string_view bytes) {

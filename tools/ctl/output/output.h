@@ -31,6 +31,11 @@ class Table {
   std::vector<std::vector<std::string>> rows_;
 };
 
+// From now on, only PrintJson() writes to stdout, and the functions below write to stderr. The entry point calls this for
+// `-w json`, except for etcd's commands under etcd's names.
+void ReserveStdoutForJson();
+bool IsStdoutReservedForJson();
+
 // To stdout, as they are.
 void Print(std::string_view bytes);
 void PrintRawLine(std::string_view bytes);

@@ -19,6 +19,7 @@
 #include "keyway/features.h"
 #include "offline/master_keys.h"
 #include "output/quoting.h"
+#include "output/result.h"
 #include "restore/preflight.h"
 #include "restore/restore_plan.h"
 #include "restore/undo.h"
@@ -257,9 +258,9 @@ class Restorer {
   }
 
   Fault Report(bool is_changed) {
+    RecordChange(is_changed);
     if (!client_.context().flags.is_json()) return {};
     PrintJson({{"revision", source_.state().revision()},
-               {"changed", is_changed},
                {"planned", FormatCountsJson(plan_.compared().changes.counts())},
                {"written", FormatCountsJson(run_.written())},
                {"unchanged", plan_.compared().unchanged_keys},
@@ -282,7 +283,7 @@ class Restorer {
 
 Fault ReportOutcome(const Context& context, bool is_changed, const std::string& line) {
   SayLine(context, line);
-  if (context.flags.is_json()) PrintJson({{"changed", is_changed}});
+  RecordChange(is_changed);
   return {};
 }
 
@@ -379,6 +380,7 @@ void AddOnlineRestoreCommand(Command* root, const Context* context) {
   Command* const command = flags->command =
       root->Add("restore <directory | file> [increments]", "Return the running cluster to a backup",
                 [=](const Arguments& words) { return RunOnlineRestore(*context, *flags, words); });
+  command->SetOutput(Command::Output::kResult);
   command->Explain(
       "It shows the differences, asks, and then writes only those. Keys, users, roles, settings, quotas and "
       "limits return.\n"

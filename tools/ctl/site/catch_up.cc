@@ -7,6 +7,7 @@
 
 #include "output/json.h"
 #include "output/output.h"
+#include "output/result.h"
 #include "site/failover.h"
 #include "site/member_survey.h"
 
@@ -14,6 +15,12 @@ namespace keyway::ctl {
 namespace {
 
 int RefuseCatchUp(const std::string& why) { return Fail(kError, why + ". Nothing was changed"); }
+
+int ReportNoCatchUp(const std::string& why) {
+  PrintLine(why + " Nothing was changed.");
+  RecordChange(false);
+  return kOk;
+}
 
 int RunSiteCatchUp(const Context& context, const std::string& site, bool is_confirmed) {
   MemberSurvey survey(context);
@@ -29,14 +36,16 @@ int RunSiteCatchUp(const Context& context, const std::string& site, bool is_conf
     for (const SurveyedMember& one : select([](const SurveyedMember& own) { return !own.error.empty(); })) {
       errors += "; " + one.name + " cannot be asked: " + one.error;
     }
-    return RefuseCatchUp("no member of site " + site + " is waiting for disk space" + errors);
+    if (!errors.empty())
+      return RefuseCatchUp("no member of site " + site + " is waiting for disk space" + errors);
+    return ReportNoCatchUp("No member of site " + site + " is waiting for disk space.");
   }
   const SurveyedMembers partial = select([](const SurveyedMember& one) {
     return one.error.empty() && !one.status.has_data() && !one.status.is_fenced();
   });
   if (!partial.empty()) {
-    return RefuseCatchUp("site " + site + " catches up one member at a time, and it is the turn of " +
-                         JoinMemberNames(partial) + ". The others follow by themselves");
+    return ReportNoCatchUp("Site " + site + " catches up one member at a time, and it is the turn of " +
+                           JoinMemberNames(partial) + ". The others follow by themselves.");
   }
   const SurveyedMember& member = waiting.front();
   std::FILE* const out = context.flags.is_json() ? stderr : stdout;
@@ -50,7 +59,11 @@ int RunSiteCatchUp(const Context& context, const std::string& site, bool is_conf
   keywaypb::FailoverResponse response;
   std::string error;
   code = survey.Ask(member.endpoint, keywaypb::FailoverRequest::DISCARD, 0, &response, &error);
-  if (code != kOk) return Fail(code, member.name + " did not accept the request: " + error);
+  if (code != kOk) {
+    return Fail(code, member.name + " did not confirm the request: " + error +
+                          ". If no response arrived, the outcome is unknown. Check `keywayctl site status`");
+  }
+  RecordChange(true);
   std::fprintf(out, "%s may now catch up. `keywayctl site status` shows when it has finished.\n",
                member.name.c_str());
   if (context.flags.is_json()) PrintJson({{"site", site}, {"member", member.name}});
@@ -67,6 +80,7 @@ void AddSiteCatchUpCommand(Command* site, const Context* context) {
                 return Fail(kBadArguments, "site catch-up command needs one site name");
               return RunSiteCatchUp(*context, arguments[0], *is_confirmed);
             })
+      ->SetOutput(Command::Output::kResult)
       ->Add("yes,y", is_confirmed.get(), "Do not ask for confirmation.")
       ->Explain(
           "Sites normally catch up by themselves. This command is needed only if `site status` shows that a "

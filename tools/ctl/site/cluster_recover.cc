@@ -16,6 +16,7 @@
 #include "keyway/restore.h"
 #include "output/json.h"
 #include "output/output.h"
+#include "output/result.h"
 #include "site/failover.h"
 #include "site/member_survey.h"
 
@@ -229,6 +230,7 @@ class ClusterRecovery {
       return Finish(/*is_new=*/is_sent);
     return Fail(code == kOk ? kError : code, "the recovery did not complete on " + candidate.name + ": " +
                                                  (code == kOk ? "the survivors have no leader" : error) +
+                                                 (is_sent ? ". Its outcome is unknown" : "") +
                                                  ". It is safe to run the command again");
   }
 
@@ -248,9 +250,9 @@ class ClusterRecovery {
     const SurveyedMember& leader = *survey_.FindLeader();
     const std::string voters = JoinMemberNames(survey_.Select(&SurveyedMember::is_voter));
     const std::string closure = ExplainClosure(leader);
+    RecordChange(is_new);
     if (context_.flags.is_json()) {
-      PrintJson({{"changed", is_new},
-                 {"closed", !closure.empty()},
+      PrintJson({{"closed", !closure.empty()},
                  {"leader", leader.name},
                  {"fork_revision", leader.status.fork_revision()},
                  {"revision", leader.revision()}});
@@ -288,6 +290,7 @@ void AddClusterRecoverCommand(Command* cluster, const Context* context) {
                             "cluster recover accepts no arguments. Name the lost voters with --lost");
               return ClusterRecovery(*context, *flags).Run();
             })
+      ->SetOutput(Command::Output::kResult)
       ->Add("lost", &flags->lost,
             "The names of all voters that are lost, separated by commas. Without it, the command asks for "
             "them.")

@@ -14,6 +14,7 @@
 
 #include "output/json.h"
 #include "output/output.h"
+#include "output/result.h"
 #include "site/member_survey.h"
 #include "site/sites.h"
 
@@ -191,6 +192,7 @@ class SiteFailover {
     // Another run may have finished first, or only the response was lost.
     if (survey_.HasQuorumAlone(site_)) return Finish(/*is_new=*/is_sent);
     return Fail(code, "the failover did not complete on " + candidate.name + ": " + error +
+                          (is_sent ? ". Its outcome is unknown" : "") +
                           ". It is safe to run the command again");
   }
 
@@ -207,9 +209,9 @@ class SiteFailover {
                   "site " + site_ + " is primary, but has no leader. Start a majority of its members");
     }
     const std::string voters = JoinMemberNames(survey_.Select(&SurveyedMember::is_voter));
+    RecordChange(is_new);
     if (context_.flags.is_json()) {
       PrintJson({{"site", site_},
-                 {"changed", is_new},
                  {"leader", leader->name},
                  {"fork_revision", leader->status.fork_revision()},
                  {"revision", leader->revision()}});
@@ -242,6 +244,7 @@ void AddSiteFailoverCommand(Command* site, const Context* context) {
                 return Fail(kBadArguments, "site failover command needs one site name");
               return SiteFailover(*context, *flags, arguments[0]).Run();
             })
+      ->SetOutput(Command::Output::kResult)
       ->Add("yes,y", &flags->is_confirmed, "Do not ask for confirmation.")
       ->Add("force", &flags->is_forced,
             "Fail over although a voter of the primary site answers, or a running standby member cannot be "

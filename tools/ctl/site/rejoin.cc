@@ -20,6 +20,7 @@
 #include "layout/disk_files.h"
 #include "output/json.h"
 #include "output/output.h"
+#include "output/result.h"
 #include "site/failover.h"
 #include "site/member_survey.h"
 #include "snapshot/snapshot_encryption.h"
@@ -327,7 +328,13 @@ class SiteRejoin {
     const SurveyedMembers standby =
         SelectOwn([this](const SurveyedMember& one) { return IsFollowing(one) && !one.is_voter; });
     if (!failures.empty()) return Fail(kError, "some members have not rejoined: " + failures);
-    if (rejoined.empty() && standby.empty()) return Refuse("no fenced member is reachable");
+    const bool all_follow =
+        SelectOwn([this](const SurveyedMember& one) { return !IsFollowing(one); }).empty();
+    if (rejoined.empty() && standby.empty()) {
+      if (!all_follow) return Refuse("no fenced member is reachable");
+      Say("No member of the cluster is fenced. Name a removed member in --endpoints.");
+    }
+    RecordChange(!rejoined.empty());
     if (!standby.empty())
       Say("These members follow the primary site as standbys: " + JoinMemberNames(standby) + ".");
     if (!context_.flags.is_json()) return kOk;
@@ -367,6 +374,7 @@ void AddSiteRejoinCommand(Command* site, const Context* context) {
                 "Password on the fenced members, for --fenced-user or else for --user.")
           ->Add("yes,y", &flags->is_confirmed, "Do not ask for confirmation.");
   AddClearTextFlag(rejoin, &flags->allows_clear_text);
+  rejoin->SetOutput(Command::Output::kResult);
   rejoin->Explain(
       "Without a site name, all fenced members rejoin. Name a removed one in --endpoints. They must be "
       "running, "

@@ -76,7 +76,7 @@ Json DescribeSitesAsJson(const keywaypb::InspectClusterResponse& cluster) {
     Json members = Json::array();
     for (const keywaypb::MemberReport& member : cluster.members()) {
       if (member.site() != site.name()) continue;
-      members.push_back({{"id", HexId(member.member().id())},
+      members.push_back({{"member_id", HexId(member.member().id())},
                          {"name", member.member().name()},
                          {"role", member.role().empty() ? "voter" : member.role()},
                          {"leader_priority", member.leader_priority()},

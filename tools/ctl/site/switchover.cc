@@ -20,6 +20,7 @@
 
 #include "client/guarded_call.h"
 #include "keyway/abi.h"
+#include "output/result.h"
 #include "output/show.h"
 #include "site/site_commands.h"
 #include "site/sites.h"
@@ -305,6 +306,7 @@ class Switchover {
   }
 
   [[nodiscard]] int PrintResult(const std::vector<Step>& steps, const std::string& text) const {
+    RecordChange(!steps.empty() && !flags_.is_dry_run);
     if (!context_.flags.is_json()) {
       PrintLine(text);
       return kOk;
@@ -340,6 +342,7 @@ void AddSiteSwitchoverCommand(Command* site, const Context* context) {
               }
               return Switchover(*context, *flags, arguments[0]).Run();
             })
+      ->SetOutput(Command::Output::kResult)
       ->Add("dry-run", &flags->is_dry_run, "Check the preconditions and print the steps, but change nothing.")
       ->Add("keep-voter", &flags->kept_voters,
             "Name of a voter outside the site that keeps its vote, such as a tiebreaker. May be repeated.")

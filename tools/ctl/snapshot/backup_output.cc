@@ -13,6 +13,7 @@
 #include "backup/place.h"
 #include "backup/read/backup_outline.h"
 #include "output/progress.h"
+#include "output/result.h"
 
 namespace keyway::ctl {
 namespace {
@@ -128,6 +129,13 @@ absl::Status BackupOutput::CheckOldBackupIsSuperseded() const {
   const absl::StatusOr<BackupOutline> fresh = old.ok() ? OutlineStoredBackup(part_, MeasureLocalFile(part_), "") : old;
   if (fresh.ok()) return CheckSupersedes(*fresh, *old);
   return absl::FailedPreconditionError("it cannot be compared with the new backup: " + MessageOf(fresh.status()));
+}
+
+int PrepareBackupStream(const Flags& flags, const std::string& file) {
+  if (file != "-") return kOk;
+  if (const int code = RefuseJson(flags, "a backup to standard output"); code != kOk) return code;
+  MoveResultToStderr();
+  return kOk;
 }
 
 std::string BackupOutput::CheckPlace() {

@@ -39,6 +39,9 @@ inline bool LockPart(int file, int how) {
 // Adds --replace, for BackupOutput::Keep().
 void AddReplaceFlag(Command* command, bool* replaces);
 
+// Keeps all other output away from stdout if `file` names it. Returns an exit code.
+int PrepareBackupStream(const Flags& flags, const std::string& file);
+
 // Where a backup goes: a file or an object that is there in full or not at all, or stdout.
 class BackupOutput {
  public:

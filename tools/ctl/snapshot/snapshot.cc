@@ -18,6 +18,7 @@
 #include "offline/master_keys.h"
 #include "output/progress.h"
 #include "backup/read/remote_backup.h"
+#include "output/result.h"
 #include "output/show.h"
 #include "prefix/closed_prefixes.h"
 #include "snapshot/snapshot_encryption.h"
@@ -356,7 +357,12 @@ int RunSave(const Context& context, const SaveFlags& flags) {
     const PrefixRules rules = ReadPrefixRules(&client, /*is_serializable=*/true);
     for (const keywaypb::PrefixRule& rule : rules.prefixes()) WarnOfExportedRule(rule.prefix(), rule.is_purged());
   }
+  if (flags.is_export) RecordChange(true);
   if (output.is_stdout() || flags.is_quiet) return kOk;
+  if (IsStdoutReservedForJson()) {
+    PrintJson({{"file", flags.file}, {"endpoint", source.endpoint}});
+    return kOk;
+  }
   PrintLine("Snapshot saved at " + flags.file);
   if (RunsAsEtcdTool() && !download.server_version().empty()) {
     PrintLine("Server version " + download.server_version());
@@ -381,7 +387,7 @@ int RunStatus(const Context& context, const std::string& name, const std::string
                  {"totalSize", of.bytes},
                  {"version", of.version}};
     if (file.is_increment()) json["after"] = file.base_end();
-    if (!file.master_key_id().empty()) json["masterKey"] = file.master_key_id();
+    if (!file.master_key_id().empty()) json["master_key"] = file.master_key_id();
     PrintJson(json);
     return kOk;
   }
@@ -462,6 +468,7 @@ void AddSnapshotCommands(Command* root, const Context* context) {
     }
     if (flags->upload_mbit_per_s < 0)
       return Fail(kBadArguments, "--s3-upload-mbit-per-s must not be negative");
+    if (const int code = PrepareBackupStream(context->flags, flags->file); code != kOk) return code;
     flags->has_timeout =
         std::any_of(root->flags().begin(), root->flags().end(),
                     [](const Command::Flag& flag) { return flag.name == "command-timeout" && flag.is_set; });
@@ -472,7 +479,7 @@ void AddSnapshotCommands(Command* root, const Context* context) {
   AddKeyFileFlag(snapshot,
                  "Master keys that open encrypted backups. `save` and `restore` also encrypt their output "
                  "with the first one.");
-  AddDecryptCommand(snapshot, &flags->endpoint);
+  AddDecryptCommand(snapshot, &flags->endpoint, context);
   Command* const to_save =
       snapshot->Add("save <file>", "Save a backup from a running member (- is standard output)", save)
           ->Add("base", &flags->base, "An earlier backup. Only the changes since that backup are saved.");

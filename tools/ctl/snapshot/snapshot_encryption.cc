@@ -16,6 +16,7 @@
 #include "output/json.h"
 #include "output/output.h"
 #include "output/progress.h"
+#include "output/result.h"
 #include "site/sites.h"
 #include "snapshot/backup_output.h"
 
@@ -53,6 +54,8 @@ int RunDecrypt(const std::string& from, const std::string& to, const std::string
   progress.Hide();
   if (error.empty()) error = output.Keep(flags.replaces);
   if (!error.empty()) return Fail(kError, error);
+  RecordChange(true);
+  AddToResult({{"file", to}});
   if (!output.is_stdout()) PrintLine("Decrypted to " + to + ", which holds all data in clear text.");
   return kOk;
 }
@@ -125,15 +128,17 @@ std::string GetExportKeys(const kw_keys** out) {
          "member's configuration that has [encryption] with --config";
 }
 
-void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint) {
+void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint, const Context* context) {
   auto flags = std::make_shared<DecryptFlags>();
   Command* const decrypt = snapshot->Add(
       "decrypt <backup> <file>", "Write an encrypted full backup as a plain file that etcd can restore",
       [=](const Arguments& arguments) {
         if (arguments.size() != 2)
           return Fail(kBadArguments, "specify the encrypted backup and the output file");
+        if (const int code = PrepareBackupStream(context->flags, arguments[1]); code != kOk) return code;
         return RunDecrypt(arguments[0], arguments[1], *s3_endpoint, *flags);
       });
+  decrypt->SetOutput(Command::Output::kResult);
   AddClearTextFlag(decrypt, &flags->allows_clear_text);
   AddReplaceFlag(decrypt, &flags->replaces);
 }

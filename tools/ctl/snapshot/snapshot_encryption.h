@@ -13,7 +13,7 @@
 namespace keyway::ctl {
 
 // Adds `snapshot decrypt`. `s3_endpoint` is the flag of the command `snapshot`.
-void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint);
+void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint, const Context* context);
 
 // Adds --allow-clear-text, which every command needs before it writes encrypted data in clear text.
 void AddClearTextFlag(Command* command, bool* allows);

@@ -56,9 +56,9 @@ std::vector<RestorableRange> JoinChains(const std::vector<BackupChain>& chains) 
 Json DescribeRangeAsJson(const BackupChain& range) {
   Json json = {{"kind", GetKindName(range.kind)}};
   if (range.cluster != 0)
-    json.update({{"clusterId", HexId(range.cluster)}, {"historyId", HexId(range.history)}});
+    json.update({{"cluster_id", HexId(range.cluster)}, {"history_id", HexId(range.history)}});
   if (const auto& label = range.segments.label; label && label->parent != 0)
-    json.update({{"parentHistoryId", HexId(label->parent)}, {"forkRevision", label->fork_revision}});
+    json.update({{"parent_history_id", HexId(label->parent)}, {"fork_revision", label->fork_revision}});
   if (range.is_usable()) {
     json["from"] = FormatPointInTime(range.first.time_ms);
     json["to"] = FormatPointInTime(range.last.time_ms);
@@ -74,7 +74,7 @@ void PrintRanges(const Context& context, const std::vector<BackupChain>& chains)
   Table table({"CLUSTER", "KIND", "RESTORABLE FROM", "TO", "REVISIONS", "HISTORY"});
   for (const auto& [range, backup_count, file_prefixes] : JoinChains(chains)) {
     json.push_back(DescribeRangeAsJson(range));
-    if (!file_prefixes.empty()) json.back()["filePrefixes"] = file_prefixes;
+    if (!file_prefixes.empty()) json.back()["file_prefixes"] = file_prefixes;
     if (!range.is_usable()) continue;
     std::string kind = GetKindName(range.kind);
     if (range.kind != BackupChain::Kind::kContinuous) {
@@ -139,7 +139,7 @@ void PrintListedFiles(const Context& context, const BackupFolder& folder) {
     if (segment) name = BackupName{segment->cluster, 0, segment->time_ms / 1000, segment->revision, true};
     if (name)
       item.update(
-          {{"revision", name->revision}, {"begun", name->time_s}, {"isIncrement", name->is_increment}});
+          {{"revision", name->revision}, {"begun", name->time_s}, {"is_increment", name->is_increment}});
     json.push_back(std::move(item));
     table.Add({file.name, ByteSize(file.bytes), name ? std::to_string(name->revision) : "",
                name ? name->TimeText() : ""});
@@ -292,7 +292,7 @@ std::optional<int> RunSegmentStatus(const Context& context, const std::string& p
   const continuous::ReadResult result = continuous::ReadSegment(folder.source, *name, &summary);
   if (!result.ok()) return Fail(kInvalidInput, result.error);
   Json json = {{"revision", name->revision}, {"totalSize", name->bytes}, {"after", summary.after_revision}};
-  if (!result.master_key_id.empty()) json["masterKey"] = result.master_key_id;
+  if (!result.master_key_id.empty()) json["master_key"] = result.master_key_id;
   if (context.flags.is_json()) {
     PrintJson(json);
   } else {

@@ -81,6 +81,7 @@ void AddConsoleCommand(Command* root, const Context* context) {
   Command* const command =
       root->Add("console", "Serve the web console on this machine, with this command's credentials",
                 [=](const Arguments& arguments) { return RunConsole(*context, *flags, arguments); });
+  command->SetOutput(Command::Output::kText);
   command->Add("listen", &flags->listen, "Loopback address and port to listen on. Port 0 picks a free port.")
       ->Add("read-only", &flags->site.is_read_only, "Refuse every change.")
       ->Add("secret-prefix", &flags->site.secret_prefixes,
