@@ -11,6 +11,7 @@
 #include "client/own_calls.h"
 #include "cluster/rate_limits.h"
 #include "limits/rule.h"
+#include "output/output.h"
 #include "output/quoting.h"
 
 namespace keyway::ctl {

@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "keyway/utf8.hpp"
+#include "output/result.h"
 
 namespace keyway::ctl {
 namespace {
@@ -127,12 +128,13 @@ void ReserveStdoutForJson() { is_stdout_reserved = true; }
 bool IsStdoutReservedForJson() { return is_stdout_reserved; }
 
 void Print(std::string_view bytes) {
-  std::fwrite(bytes.data(), 1, bytes.size(), is_stdout_reserved ? stderr : stdout);
+  std::fwrite(bytes.data(), 1, bytes.size(), IsJsonResultPending() ? stderr : stdout);
 }
 
 void PrintRawLine(std::string_view bytes) {
-  Print(bytes);
-  Print("\n");
+  std::FILE* const stream = is_stdout_reserved ? stderr : stdout;
+  std::fwrite(bytes.data(), 1, bytes.size(), stream);
+  std::fputc('\n', stream);
 }
 
 void PrintLine(std::string_view text) { PrintRawLine(EscapeControls(text)); }

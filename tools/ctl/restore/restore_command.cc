@@ -20,6 +20,7 @@
 #include "offline/master_keys.h"
 #include "output/quoting.h"
 #include "output/result.h"
+#include "output/show.h"
 #include "restore/preflight.h"
 #include "restore/restore_plan.h"
 #include "restore/undo.h"
