@@ -108,11 +108,20 @@ restore:
   flags: []
 
 # Sections of keyway.toml, which are merged into the chart's own. In a list, an entry changes the options of the chart's
-# entry with the same plugin, or else adds a plugin.
+# entry with the same plugin, or else adds a plugin. The entries keep your order.
 config: {}
 #  limits: {quota_bytes: 4GiB}
 #  api: [{plugin: api-etcd, io_threads: 2}]
 #  observer: [{plugin: audit-file}]
+
+# Your own plugins, from `keywayctl plugin package`. Each entry has the plugin's id, its image, the sha256 that the command
+# printed, and optionally a pullPolicy. Name the id in a section of `config`. The manual's page extend/ship-plugin.md has an example.
+plugins: []
+
+# Further containers of the members' pods. One without a securityContext gets that of the member.
+initContainers: []
+# From Kubernetes 1.29 on, sidecars start before the member and stop after it.
+sidecars: []
 
 # The names of Secrets. Each is mounted at /etc/keyway/secrets/NAME.
 secretMounts: []

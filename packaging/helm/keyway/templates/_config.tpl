@@ -124,7 +124,7 @@
 {{- $config := index . 1 -}}
 {{- $reserved := list "node.name" "node.data_dir" "node.advertise_client_urls" "cluster.members" "cluster.state" -}}
 {{- $reserved = concat $reserved (list "cluster.safe_stop_timeout" "transport.listen_urls") -}}
-{{- range $name, $section := $.Values.config -}}
+{{- range $name, $section := deepCopy ($.Values.config | default dict) -}}
   {{- $own := get $config $name -}}
   {{- if not $own -}}
     {{- $_ := set $config $name $section -}}
@@ -145,19 +145,41 @@
       {{- $_ := set $own $key $value -}}
     {{- end -}}
   {{- else -}}
-    {{- $unchanged := dict -}}
-    {{- range $own }}{{ $_ := set $unchanged .plugin . }}{{ end -}}
-    {{- range $entry := $section -}}
-      {{- with $target := get $unchanged $entry.plugin -}}
-        {{- range $key, $value := $entry }}{{ $_ := set $target $key $value }}{{ end -}}
-        {{- $_ := unset $unchanged $entry.plugin -}}
-      {{- else -}}
-        {{- $own = append $own $entry -}}
-      {{- end -}}
-    {{- end -}}
-    {{- $_ := set $config $name $own -}}
+    {{- $_ := include "keyway.mergePluginList" (list $config $name $section) -}}
   {{- end -}}
 {{- end -}}
+{{- $_ := include "keyway.resolvePlugins" (list $ $config) -}}
+{{- end -}}
+
+{{/*
+Merges the user's list of plugins into the chart's. Takes the map of sections, the list's name and the user's list.
+
+The server asks plugins in order, so the user's entries keep theirs. An entry of the chart that the user does not list
+directly follows the chart's previous entry, or else comes first.
+*/}}
+{{- define "keyway.mergePluginList" -}}
+{{- $own := get (index . 0) (index . 1) -}}
+{{- $listed := dict -}}
+{{- range index . 2 }}{{ $_ := set $listed (toString .plugin) true }}{{ end -}}
+{{- /* Each run has one listed entry of the chart, and the unlisted ones after it. */ -}}
+{{- $leader := "" -}}
+{{- $runs := dict $leader list -}}
+{{- range $own -}}
+  {{- if hasKey $listed .plugin }}{{ $leader = .plugin }}{{ end -}}
+  {{- $_ := set $runs $leader (append (get $runs $leader | default list) .) -}}
+{{- end -}}
+{{- $merged := get $runs "" -}}
+{{- $_ := unset $runs "" -}}
+{{- range $entry := index . 2 -}}
+  {{- with $run := get $runs (toString $entry.plugin) -}}
+    {{- range $key, $value := $entry }}{{ $_ := set (first $run) $key $value }}{{ end -}}
+    {{- $merged = concat $merged $run -}}
+    {{- $_ := unset $runs $entry.plugin -}}
+  {{- else -}}
+    {{- $merged = append $merged $entry -}}
+  {{- end -}}
+{{- end -}}
+{{- $_ = set (index . 0) (index . 1) $merged -}}
 {{- end -}}
 
 {{/* keyway.toml without the member list. A change of this text restarts the members, and a change of the list does not. */}}
@@ -211,8 +233,8 @@ must not start from that list, so the node may only restart or join.
 
 {{/*
 The key of the ConfigMap that the pods read. Takes the root context and the quoted image. The kubelet updates a mounted key
-in running pods too, so new settings repair a pod that keeps restarting. But settings may need a new image, mount or
-variable, which such a pod lacks. The key therefore changes with the values that provide these.
+in running pods too, so new settings repair a pod that keeps restarting. But settings may need a new image, plugin, mount
+or variable, which such a pod lacks. The key therefore changes with the values that provide these.
 */}}
 {{- define "keyway.configKey" -}}
 {{- $ := index . 0 -}}
@@ -221,6 +243,9 @@ variable, which such a pod lacks. The key therefore changes with the values that
   {{- $parts = concat $parts (list .auth.enabled .backup.existingClaim .restore.existingClaim) -}}
   {{- $parts = concat $parts (list .s3.endpoint .s3.region .s3.credentialsSecret) -}}
   {{- $parts = concat $parts (list .secretMounts .extraEnv .extraVolumes .extraVolumeMounts) -}}
+  {{- if or .plugins .initContainers .sidecars -}}
+    {{- $parts = concat $parts (list .plugins .initContainers .sidecars) -}}
+  {{- end -}}
 {{- end -}}
 {{- $given := list -}}
 {{- range $parts }}{{ $given = append $given (. | default "") }}{{ end -}}

@@ -38,6 +38,9 @@ spec:
       labels: {{- merge (include "keyway.selector" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- $annotations := dict "keyway/config-checksum" (include "keyway.settings" . | sha256sum) }}
       {{- $_ := set $annotations "keyway/fallback-config" (include "keyway.fallbackConfig" .) }}
+      {{- if or .Values.plugins .Values.initContainers .Values.sidecars }}
+      {{- $_ = set $annotations "kubectl.kubernetes.io/default-container" "keyway" }}
+      {{- end }}
       annotations: {{- merge $annotations (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "keyway.podSettings" . | nindent 6 }}
@@ -57,6 +60,9 @@ spec:
         {{- end }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with include "keyway.initContainers" . | trim }}
+      initContainers: {{- nindent 8 . }}
       {{- end }}
       containers:
         - name: keyway
@@ -118,9 +124,15 @@ spec:
             {{- if $restore }}
             - {name: {{ eq $restore $backups | ternary "backups" "restore" }}, mountPath: /var/restore, readOnly: true}
             {{- end }}
+            {{- range $i, $plugin := .Values.plugins }}
+            - {name: plugin-{{ $i }}, mountPath: {{ include "keyway.pluginDirectory" $plugin.id }}, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- if not (include "keyway.hasNativeSidecars" .) }}
+        {{- include "keyway.userContainers" (list . .Values.sidecars dict) | trim | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
           # A later source replaces the file of an earlier one, so the fallback shows only while the key is missing.
@@ -144,6 +156,10 @@ spec:
         {{- if and $restore (ne $restore $backups) }}
         - name: restore
           persistentVolumeClaim: {claimName: {{ quote $restore }}}
+        {{- end }}
+        {{- range $i, $plugin := .Values.plugins }}
+        - name: plugin-{{ $i }}
+          emptyDir: {}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
