@@ -15,7 +15,8 @@ endforeach()
 
 # `keywayctl dist build` runs these scripts, and copies the licences and the service files into its packages.
 install(DIRECTORY packaging/dist DESTINATION share/keyway COMPONENT server USE_SOURCE_PERMISSIONS
-  FILES_MATCHING PATTERN "*.py" PATTERN __pycache__ EXCLUDE)
+  FILES_MATCHING PATTERN "*.py" PATTERN "*.toml" PATTERN "*.c" PATTERN __pycache__ EXCLUDE)
+install(FILES packaging/keyway.toml DESTINATION share/keyway COMPONENT server)
 install(DIRECTORY ${CMAKE_BINARY_DIR}/share/keyway/licenses DESTINATION share/keyway COMPONENT server OPTIONAL)
 install(FILES packaging/debian/keyway.service packaging/debian/keyway.postinst packaging/debian/keyway.postrm
   DESTINATION share/keyway/debian COMPONENT server)

@@ -24,16 +24,17 @@ def blob_path(digest: str) -> str:
 
 
 def combine(paths: list[str]) -> dict[str, bytes]:
-    """Returns the files of the combined archive. The index takes the images' name."""
+    """Returns the files of the combined archive. The index takes the images' names."""
     files = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
     manifests: dict[str, Any] = {}
     versions = set()
-    annotations = {}
+    names = []
     for path in paths:
         archive = read_archive(path)
         files |= {name: data for name, data in archive.items() if name.startswith("blobs/")}
-        descriptor = json.loads(archive["index.json"])["manifests"][0]
-        annotations = descriptor.pop("annotations")
+        entries = json.loads(archive["index.json"])["manifests"]  # Each tag has an entry for the same image.
+        names = [entry.pop("annotations") for entry in entries]
+        descriptor = entries[0]
         manifest = json.loads(archive[blob_path(descriptor["digest"])])
         config = json.loads(archive[blob_path(manifest["config"]["digest"])])
         if config["architecture"] in manifests:
@@ -50,8 +51,9 @@ def combine(paths: list[str]) -> dict[str, bytes]:
     ).encode()
     digest = "sha256:" + hashlib.sha256(index).hexdigest()
     files[blob_path(digest)] = index
-    named = {"mediaType": INDEX_TYPE, "digest": digest, "size": len(index), "annotations": annotations}
-    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": [named]}).encode()
+    named = {"mediaType": INDEX_TYPE, "digest": digest, "size": len(index)}
+    entries = [named | {"annotations": annotations} for annotations in names]
+    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": entries}).encode()
     return files
 
 

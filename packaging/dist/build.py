@@ -1,8 +1,6 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Puts a distribution together: see docs/extend/distribution.md. `keywayctl dist build` runs it."""
+"""Puts a distribution together: see docs/extend/distribution.md. cli.py calls it."""
 
-import argparse
 import os
 import pathlib
 import shutil
@@ -10,6 +8,7 @@ import sys
 import tempfile
 import tomllib
 
+import chart_needs
 import configuration
 import elf
 import formats
@@ -21,7 +20,8 @@ import sources
 import symbols
 import tree
 import trial
-from spec import PORTABLE_FORMATS, Refused, Spec
+from outputs import Outputs
+from spec import PORTABLE_FORMATS, Refused
 
 
 def refuse_missing_tools(spec):
@@ -31,7 +31,7 @@ def refuse_missing_tools(spec):
         is_there["zstd"] = shutil.which("zstd")
     if "deb" in spec.dist.formats:
         is_there["dpkg"] = shutil.which("dpkg-deb")
-    if any(plugin.choose_conformance(spec.checks) != "off" for plugin in spec.plugins):
+    if any(plugin.choose_conformance(spec.checks) != "off" for plugin in spec.plugins if not plugin.is_of_base):
         is_there["keyway-dev"] = (tree.PREFIX / "bin/keyway-plugin-test").exists()
     if missing := [package for package in is_there if not is_there[package]]:
         raise Refused(f"this build needs the Debian package {' and '.join(missing)}: install it")
@@ -67,11 +67,17 @@ def build(spec, output, is_locked):
             lock.compare(kept, text)
         verify(spec, root, about, plugins)
         report_glibc(root, about, plugins)
-        made = pack(spec, root, output, about, {item["package"] for item in listed} - {""}, time)
-        symbols.publish(root, output)
-        kept.write_text(text)
+        made = pack(spec, root, about, {item["package"] for item in listed} - {""}, time)
+        refuse_strangers(spec, output / name)  # Files may have been added during the build.
+        outputs = Outputs()
+        for result in made:
+            outputs.publish(result, output)
+        symbols.publish(root, output, outputs)
+        outputs.write_text(kept, text)
         report_ports(spec)
-    return made
+    for warning in chart_needs.list_warnings(spec):
+        print(f"Warning: {warning}", file=sys.stderr)
+    return outputs
 
 
 def verify(spec, root, about, plugins):
@@ -127,10 +133,10 @@ def refuse_strangers(spec, target):
         )
 
 
-def pack(spec, root, output, about, packages, time):
+def pack(spec, root, about, packages, time):
+    """Returns the result of each format. Those other than `root` are written beside it."""
     made = []
-    for form in spec.dist.formats:
-        # A file gets its name in `output` when it is complete, so that a reader of the previous one is not disturbed.
+    for form in dict.fromkeys(spec.dist.formats):
         target = root if form == "dir" else root.with_name(f"{root.name}.{form}")
         if form == "tar.zst":
             formats.tar_zst(root, target, time)
@@ -142,30 +148,5 @@ def pack(spec, root, output, about, packages, time):
         elif form == "oci":
             target = target.with_name(f"{root.name}-image.tar")
             formats.oci(spec, root, target, packages, time)
-        made.append(output / target.name)
-        if form != "dir":
-            target.replace(made[-1])
-    if "dir" in spec.dist.formats:  # The last, since it is moved.
-        target = output / root.name
-        refuse_strangers(spec, target)  # Also what came there meanwhile.
-        if target.exists():
-            target.rename(root.parent / "older")  # It goes with the temporary folder.
-        root.rename(target)
+        made.append(target)
     return made
-
-
-def main():
-    parser = argparse.ArgumentParser(prog="keywayctl dist build")
-    parser.add_argument("file")
-    parser.add_argument("--output", type=pathlib.Path, default="dist")
-    parser.add_argument("--locked", action="store_true")
-    words = parser.parse_args()
-    try:
-        for made in build(Spec(words.file), words.output, words.locked):
-            print(made)
-    except Refused as reason:
-        sys.exit(f"{words.file}: {reason}")
-
-
-if __name__ == "__main__":
-    main()

@@ -98,6 +98,7 @@ def lay_out(source: Path, root: Path, top: Path) -> None:
     for suffix in ("service", "postinst", "postrm"):
         shutil.copy(source / f"packaging/debian/keyway.{suffix}", share / "debian")
     shutil.copy(root / "share/keyway/dist.toml", share)
+    shutil.copy(source / "packaging/keyway.toml", share)
     shutil.copy(root / "etc/keyway/keyway.toml", top)
     copy_licenses(root, share)
     archive_files.copy_all(source, top, archive_files.COMPLETE_PLACES)

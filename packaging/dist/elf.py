@@ -33,12 +33,18 @@ def isolate_environment(home, *kept):
     return inherited | {"HOME": str(home)}
 
 
+def find_runtime_variables() -> dict[str, str]:
+    """Returns the variables with which ldd finds the compiler's runtime libraries that a node would use."""
+    if not PACKAGED_RUNTIME.is_dir():
+        return {}
+    folders = [str(PACKAGED_RUNTIME.resolve()), os.environ.get("LD_LIBRARY_PATH")]
+    return {"LD_LIBRARY_PATH": ":".join(filter(None, folders))}
+
+
 def needed_libraries(programs, **environment):
     """What these files need, and that in turn: name -> file of this machine; then the same of glibc."""
     found = {}
-    if PACKAGED_RUNTIME.is_dir():
-        folders = [str(PACKAGED_RUNTIME.resolve()), os.environ.get("LD_LIBRARY_PATH")]
-        environment.setdefault("LD_LIBRARY_PATH", ":".join(filter(None, folders)))
+    environment = find_runtime_variables() | environment
     for program in programs:
         listing = run("ldd", program, env={**os.environ, "LD_PRELOAD": "", **environment})
         if missing := re.findall(r"(\S+) => not found", listing):

@@ -170,4 +170,5 @@ def oci(spec, root, target, packages, time):
         image.add_system(machine, glibc.values())
         image.add_etcd_commands(machine, spec.dist.name)
         image.add_packages(machine, packages)
-        image.write(target, machine, spec.dist.name, spec.dist.version, time)
+        name = image.Name(spec.dist.name, spec.dist.version, is_also_latest=True)
+        image.write(target, machine, name, image.describe_server(machine, spec.dist.name), time)

@@ -7,6 +7,7 @@ shell, no package manager.
 Source: OCI image specification 1.0, image-layout.md, config.md.
 """
 
+import dataclasses
 import datetime
 import gzip
 import hashlib
@@ -36,6 +37,8 @@ ENTRY_POINT = "usr/bin/keyway-entrypoint"
 DEFAULT_CONFIG_COPY = "usr/share/keyway/image-default.toml"
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"  # Of the package ca-certificates.
 RHEL_AUTHORITIES = "/etc/pki/tls/certs/ca-bundle.crt"
+# A plugin that is added later may need these, above all one that was linked with a glibc before 2.34.
+GLIBC_PARTS = ["libm.so.6", "libpthread.so.0", "libdl.so.2", "librt.so.1", "libutil.so.1", "libanl.so.1", "libresolv.so.2"]
 OCI = "application/vnd.oci.image"
 LOOPBACK = re.compile(r"^(\w+://|)(localhost|127(\.\d+){3}|\[::1\])(?=[:/]|$)")
 
@@ -44,9 +47,10 @@ def add_system(root, libraries):
     """What a program finds on every other system: glibc, whom the web trusts, and who its users are."""
     libraries = list(libraries)
     for libc in [path for path in libraries if path.name == "libc.so.6"]:
+        libraries += filter(os.path.exists, map(libc.with_name, GLIBC_PARTS))
         if glibc_of(libc) < (2, 34):  # It loads these libraries to resolve names.
             libraries += filter(os.path.exists, (libc.with_name(f"libnss_{name}.so.2") for name in ("files", "dns")))
-    for library in libraries:
+    for library in dict.fromkeys(libraries):
         copy = root / str(library)[1:]
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(library, copy)
@@ -159,25 +163,45 @@ def pack(root, time):
     return out.getvalue()
 
 
-def config_of(layer, name, version, created, has_entry_point):
+@dataclasses.dataclass
+class Name:
+    repository: str
+    version: str
+    is_also_latest: bool = False
+
+    def list_tags(self) -> list[str]:
+        """A tag cannot contain ~ or +. Helm also writes _ for the latter."""
+        return [self.version.replace("~", "-").replace("+", "_"), *(["latest"] if self.is_also_latest else [])]
+
+
+def find_architecture() -> str:
+    return {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]
+
+
+def describe_server(root, name):
+    """Returns the settings with which a container of a distribution starts."""
     start = {"Entrypoint": ["/usr/bin/keywayd"], "Cmd": ["--config", "/etc/keyway/keyway.toml"]}
-    if has_entry_point:
+    if (root / ENTRY_POINT).exists():
         start = {"Entrypoint": ["/" + ENTRY_POINT], "Cmd": []}
-    label = "org.opencontainers.image"
     return {
-        "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine], "os": "linux",
+        "WorkingDir": "/" + DATA, "Volumes": {"/" + DATA: {}},
+        "Env": [f"PATH=/usr/lib/{name}/bin:/usr/local/bin:/usr/bin"],
+        "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}}, **start,
+    }  # fmt: skip
+
+
+def config_of(layer, name, settings, created):
+    label = "org.opencontainers.image"
+    labels = {f"{label}.title": name.repository, f"{label}.version": name.version} | settings.get("Labels", {})
+    return {
+        "architecture": find_architecture(), "os": "linux",
         "created": created,
-        "config": {
-            "WorkingDir": "/" + DATA, "Volumes": {"/" + DATA: {}},
-            "Env": [f"PATH=/usr/lib/{name}/bin:/usr/local/bin:/usr/bin"],
-            "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}}, **start,
-            "Labels": {f"{label}.title": name, f"{label}.version": version},
-        },
+        "config": settings | {"Labels": labels},
         "rootfs": {"type": "layers", "diff_ids": ["sha256:" + hashlib.sha256(layer).hexdigest()]},
     }  # fmt: skip
 
 
-def write(path, root, name, version, time):
+def write(path, root, name, settings, time):
     layer = pack(root, time)
     files = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
 
@@ -187,8 +211,7 @@ def write(path, root, name, version, time):
         return {"mediaType": f"{OCI}.{kind}", "digest": "sha256:" + digest, "size": len(data)}
 
     created = datetime.datetime.fromtimestamp(time, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    settings = config_of(layer, name, version, created, (root / ENTRY_POINT).exists())
-    config = blob(json.dumps(settings).encode(), "config.v1+json")
+    config = blob(json.dumps(config_of(layer, name, settings, created)).encode(), "config.v1+json")
     packed = blob(gzip.compress(layer, 6, mtime=0), "layer.v1.tar+gzip")
     manifest = {
         "schemaVersion": 2,
@@ -197,15 +220,17 @@ def write(path, root, name, version, time):
         "layers": [packed],
     }
     named = blob(json.dumps(manifest).encode(), "manifest.v1+json")
-    named["annotations"] = {"org.opencontainers.image.ref.name": "latest",
-                            "io.containerd.image.name": f"docker.io/library/{name}:latest"}  # fmt: skip
-    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": [named]}).encode()
+    references = {tag: f"{name.repository}:{tag}" for tag in name.list_tags()}
+    entries = [named | {"annotations": {"org.opencontainers.image.ref.name": tag,
+                                        "io.containerd.image.name": f"docker.io/library/{reference}"}}
+               for tag, reference in references.items()]  # fmt: skip
+    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": entries}).encode()
     # For Docker before version 25, which knows no OCI layout.
     places = ["blobs/sha256/" + one["digest"].removeprefix("sha256:") for one in (config, packed)]
     files["manifest.json"] = json.dumps(
-        [{"Config": places[0], "RepoTags": [f"{name}:latest"], "Layers": places[1:]}]).encode()  # fmt: skip
+        [{"Config": places[0], "RepoTags": [*references.values()], "Layers": places[1:]}]).encode()  # fmt: skip
     with tarfile.open(path, "w") as image:
-        for name, data in files.items():
-            entry = tarfile.TarInfo(name)
+        for place, data in files.items():
+            entry = tarfile.TarInfo(place)
             entry.size, entry.mtime = len(data), time
             image.addfile(entry, io.BytesIO(data))

@@ -75,9 +75,9 @@ def licence_of(package, text, extracted):
     return " AND ".join(sorted(names))
 
 
-def copyrights(packages):
+def copyrights(packages, has_programs):
     """(package, version, text) of each, and of what the programs have from headers: keywayctl brings it."""
-    for file in sorted((tree.PREFIX / "share/keyway/licenses").glob("*_*")):
+    for file in sorted((tree.PREFIX / "share/keyway/licenses").glob("*_*")) if has_programs else []:
         yield *file.name.split("_"), file.read_text()
     for package, version in sorted(packages):
         file = pathlib.Path("/usr/share/doc", package, "copyright")
@@ -105,7 +105,7 @@ def copy_common_licences(text, licences):
                 break
 
 
-def write(root, about, plugins, libraries, crates, time):
+def write(root, about, plugins, libraries, crates, time, has_programs=True):
     """Adds the licences and the document to the folder; returns what the lock says of the libraries."""
     known = packages_of(libraries)
     licences = root / "share/keyway/licenses"
@@ -139,7 +139,7 @@ def write(root, about, plugins, libraries, crates, time):
         for crate in crates.get(plugin["id"], []):
             more = describe_crate(crate, licences)
             links.append((owner, add(crate.name, crate.version, crate.license or "NOASSERTION", "NOASSERTION", **more)))
-    for package, version, text in copyrights(set(known.values())):
+    for package, version, text in copyrights(set(known.values()), has_programs):
         (licences / package).write_text(text)
         copy_common_licences(text, licences)
         purl = {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl",

@@ -233,13 +233,32 @@ def unpack(archive: pathlib.Path, target: pathlib.Path) -> pathlib.Path:
     return entries[0] if len(entries) == 1 and entries[0].is_dir() and not entries[0].is_symlink() else target
 
 
+def is_project(folder: pathlib.Path) -> bool:
+    return any((folder / name).exists() for name in ("CMakeLists.txt", "Cargo.toml"))
+
+
 def build(plugin: Plugin, source: pathlib.Path, results: pathlib.Path) -> pathlib.Path:
-    """Returns the library. It contains no name of a temporary directory, so that a second build has the same bytes."""
+    project = source / plugin.subdirectory
+    if not is_project(project):
+        raise Refused(
+            f"plugin {plugin.id}: its sources have neither a CMakeLists.txt nor a Cargo.toml at the top: "
+            + ("set path to the project's directory" if plugin.path else 'set subdirectory = "PATH"')
+        )
+    built = build_libraries(f"plugin {plugin.id}", source, project, results)
+    if plugin.id not in built:
+        raise Refused(f"plugin {plugin.id}: its sources contain only {', '.join(built)}: correct the id")
+    return built[plugin.id]
+
+
+def build_libraries(
+    subject: str, source: pathlib.Path, project: pathlib.Path, results: pathlib.Path
+) -> dict[str, pathlib.Path]:
+    """Returns the libraries by ID. They contain no name of a temporary directory, so a second build has the same bytes."""
     defaults = {
         "CMAKE_BUILD_TYPE": "RelWithDebInfo",
         "CMAKE_BUILD_PARALLEL_LEVEL": str(len(os.sched_getaffinity(0))),
     }
-    environment = defaults | dict(os.environ)
+    environment = defaults | {key: value for key, value in os.environ.items() if not key.endswith("CTL_WRITE_OUT")}
     renames = {source: "source", results: "build"}
     for name in ("CFLAGS", "CXXFLAGS"):
         flags = [f'"-ffile-prefix-map={old}={new}"' for old, new in renames.items()]
@@ -248,12 +267,6 @@ def build(plugin: Plugin, source: pathlib.Path, results: pathlib.Path) -> pathli
     flags = [f"--remap-path-prefix={old}={new}" for old, new in renames.items()]
     flags.append("-Clink-arg=-Wl,--build-id")
     environment["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join([*environment.get("RUSTFLAGS", "").split(), *flags])
-    project = source / plugin.subdirectory
-    if not any((project / name).exists() for name in ("CMakeLists.txt", "Cargo.toml")):
-        raise Refused(
-            f"plugin {plugin.id}: its sources have neither a CMakeLists.txt nor a Cargo.toml at the top: "
-            + ("set path to the project's directory" if plugin.path else 'set subdirectory = "PATH"')
-        )
     command: list[str | pathlib.Path] = [
         tree.PREFIX / "bin/keywayctl",
         "plugin",
@@ -266,11 +279,8 @@ def build(plugin: Plugin, source: pathlib.Path, results: pathlib.Path) -> pathli
         command, capture_output=True, text=True, errors="replace", cwd=project, env=environment, check=False
     )
     if done.returncode != 0:
-        raise Refused(f"plugin {plugin.id} does not build:\n{done.stderr}".rstrip())
-    built = {tree.inspect_plugin(file)["id"]: file for file in map(pathlib.Path, done.stdout.splitlines())}
-    if plugin.id not in built:
-        raise Refused(f"plugin {plugin.id}: its sources contain only {', '.join(built)}: correct the id")
-    return built[plugin.id]
+        raise Refused(f"{subject} does not build:\n{done.stderr}".rstrip())
+    return {tree.inspect_plugin(file)["id"]: file for file in map(pathlib.Path, done.stdout.splitlines())}
 
 
 def read_compilers(library: str) -> str:

@@ -3,11 +3,14 @@
 
 import codecs
 import dataclasses
+import os
 import pathlib
 import re
 import tomllib
 import typing
 import unicodedata
+
+import bases
 
 
 class Refused(Exception):
@@ -26,6 +29,7 @@ class Plugin:
     url: str = ""
     subdirectory: str = ""
     conformance: str = ""  # Empty: that of [checks].
+    is_of_base = False  # It has no annotation, because it is not a key of dist.toml.
 
     def choose_conformance(self, checks: "Checks") -> str:
         return self.conformance or checks.conformance
@@ -35,6 +39,8 @@ class Plugin:
 class Dist:
     name: str
     version: str
+    base: str = ""  # A name in bases.toml.
+    remove: list = dataclasses.field(default_factory=list)  # IDs of the base's plugins.
     config: str = "keyway.toml"
     link: str = "dynamic"  # or "static" or "portable"
     source: str = ""  # For "static" and "portable": Keyway's sources.
@@ -135,6 +141,7 @@ class Spec:
         if not isinstance(tables.get("plugin", []), list):
             raise Refused("plugin has the wrong form: write a [[plugin]] section, with double brackets")
         self.plugins = [fill(Plugin, "[[plugin]]", table) for table in tables.get("plugin", [])]
+        self.apply_base(tables["dist"])
         self.schemas = {}  # The options of each plugin, as `plugin inspect --load` lists them. tree.compose() fills it.
         self.origins = {}  # What the lock records of each plugin that sources.build_all() has built.
         self.crates = {}  # The crates in each third-party plugin. sources.build_all() and tree.compose() fill it.
@@ -160,9 +167,36 @@ class Spec:
             raise Refused(f"[dist] formats: unknown format {unknown.pop()!r}; the formats are {', '.join(FORMATS)}")
         ids = [plugin.id for plugin in self.plugins]
         if not ids or len(set(ids)) < len(ids):
-            raise Refused("write one [[plugin]] section for each plugin: at least one, and no id twice")
+            raise Refused(
+                'write one [[plugin]] section for each plugin: at least one, and no id twice. base = "standard" '
+                "in [dist] adds the standard plugins"
+            )
         if self.dist.link == "portable" or set(PORTABLE_FORMATS) & set(self.dist.formats):
             self.check_portable()
+
+    def apply_base(self, written: dict) -> None:
+        """Adds the base's plugins, and its values for the keys of [dist] that are not `written`."""
+        dist, known = self.dist, bases.read_all()
+        if "base" not in written:
+            if dist.remove:
+                raise Refused('[dist] remove needs a base, such as base = "standard"')
+            return
+        if dist.base not in known:
+            raise Refused(f"[dist] base = {dist.base!r}: expected one of {', '.join(known)}")
+        base, listed = known[dist.base], {plugin.id for plugin in self.plugins}
+        for name in dist.remove:
+            if name not in base.plugins:
+                raise Refused(f"[dist] remove: the base has no plugin {name!r}; it has {', '.join(base.plugins)}")
+            if name in listed:
+                raise Refused(f"[dist] remove has {name}, but so has a [[plugin]], which replaces the base's: keep one")
+        inherited = [Plugin(name) for name in base.plugins if name not in listed and name not in dist.remove]
+        for plugin in inherited:
+            plugin.is_of_base = True
+        self.plugins = inherited + self.plugins
+        dist.programs = written.get("programs", base.programs)
+        dist.libraries = list(dict.fromkeys(base.libraries + dist.libraries))
+        if "config" not in written and not os.path.lexists(self.file.parent / dist.config):
+            dist.config = str(bases.STOCK_CONFIG)
 
     def check_portable(self):
         is_small = bool(self.dist.formats) and set(self.dist.formats) <= set(SMALL_ARCHIVE_FORMATS)

@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from elf import run
+from outputs import Outputs
 
 FOLDER = "symbols"
 
@@ -17,16 +18,16 @@ def strip(file: Path, root: Path) -> None:
     name = f".build-id/{found[1]}/{found[2]}" if found else f"{root.name}/{file.relative_to(root)}"
     kept = root.parent / FOLDER / f"{name}.debug"
     # A file that was stripped before must not replace the symbols that an earlier build has kept.
-    if " SYMTAB " in listing and not kept.exists():
+    if " SYMTAB " not in listing:
+        return
+    if not kept.exists():
         kept.parent.mkdir(parents=True, exist_ok=True)
         run("strip", "--only-keep-debug", file, "-o", kept)
         kept.chmod(0o644)
     run("strip", "--strip-unneeded", file)
 
 
-def publish(root: Path, output: Path) -> None:
+def publish(root: Path, output: Path, outputs: Outputs) -> None:
     """Adds the symbols of `root` to those of earlier builds in `output`, because members may still run these builds."""
     for file in sorted((root.parent / FOLDER).rglob("*.debug")):
-        target = output / file.relative_to(root.parent)
-        target.parent.mkdir(parents=True, exist_ok=True)
-        file.replace(target)
+        outputs.move(file, output / file.relative_to(root.parent))

@@ -29,6 +29,7 @@ from spec import Refused
 
 # Where keywayctl is, which runs PREFIX/share/keyway/dist/build.py; in a build that is a link to the sources.
 PREFIX = pathlib.Path(sys.argv[0]).absolute().parents[3]
+MANIFEST_KEYS = ("id", "version", "abi", "license", "stability", "provides", "needs")  # The lock records these.
 # What `conformance = "quick"` tries: the tests that find most in a few seconds.
 QUICK = ["Plugin.*", "*.KeepsTheContract", "*.BehavesLike*", "Authenticator.*", "Node.*"]
 # Plugins that cannot start without a library that they load with dlopen(), so that ldd does not list it.
@@ -73,6 +74,12 @@ def advise_for_dist_toml(text):
 def find_plugin(spec, plugin, home):
     """The file of a plugin. Nothing of it is run before its hash is known to be right."""
     shipped = home / f"lib/keyway/plugins/{plugin.id}.so"
+    if plugin.is_of_base and not shipped.exists():
+        package = f"keyway-{plugin.id}" if plugin.id == "storage-rocksdb" else "keyway"
+        raise Refused(
+            f'base = "{spec.dist.base}" has the plugin {plugin.id}, which is not installed: install the '
+            f'Debian package {package}, or write remove = ["{plugin.id}"] in [dist]'
+        )
     if not plugin.file and not shipped.exists():
         there = ", ".join(sorted(path.stem for path in shipped.parent.glob("*.so")))
         raise Refused(
@@ -90,6 +97,8 @@ def find_plugin(spec, plugin, home):
 
 def check_plugin(plugin, file, manifest, checks, engines=()):
     """Returns the verdict for the lock, and a reason for each part of the plugin that was not checked."""
+    if plugin.is_of_base:
+        return "part of the base", {"the base's plugins": "they were tested with the release"}
     conformance = plugin.choose_conformance(checks)
     has_placeholders = not plugin.file and not plugin.options and plugin.id in PLACEHOLDERS
     given = PLACEHOLDERS[plugin.id] if has_placeholders else list(plugin.options)
@@ -181,7 +190,7 @@ def add_programs(spec, root, home, source, inner):
         else:
             archives = portable.link(source, home, inner, sysroot, root.parent / "portable")
     for program in spec.dist.programs:
-        original, target = home / "bin" / program, root / "bin" / program
+        original, target = home / "bin" / static.PROGRAMS.get(program, program), root / "bin" / program
         if spec.dist.link == "portable":
             original = root.parent / (program if program == complete.VALIDATOR else "portable")
         elif source:
@@ -216,11 +225,11 @@ def compose(spec, root):
     for plugin, file, manifest in found:
         verdict, unchecked = check_plugin(plugin, file, manifest, spec.checks, engines)
         for name, reason in unchecked.items():
-            spec.unchecked.setdefault(reason, []).append(name)
+            if name not in spec.unchecked.setdefault(reason, []):
+                spec.unchecked[reason].append(name)
         described = inspect_plugin(file, "--load")["plugins"]
         spec.schemas[plugin.id] = next(one["options"] for one in described if one["id"] == plugin.id)
-        keys = ("id", "version", "abi", "license", "stability", "provides", "needs")
-        plugins.append({key: manifest[key] for key in keys} | {"verdict": verdict} | spec.origins.get(plugin.id, {}))
+        plugins.append({key: manifest[key] for key in MANIFEST_KEYS} | {"verdict": verdict} | spec.origins.get(plugin.id, {}))
         if plugin.id not in inner:
             copied = root / f"lib/keyway/plugins/{plugin.id}.so"
             copy(file, copied, executable=True)
@@ -248,6 +257,11 @@ def compose(spec, root):
     copy(spec.path(spec.dist.config), root / "etc/keyway/keyway.toml")
     copy(spec.file, root / "share/keyway/dist.toml")
     return plugins, libraries | archives
+
+
+def read_release() -> str:
+    """Returns the version of keywayctl, because a plugin's author need not have keywayd."""
+    return run(PREFIX / "bin/keywayctl", "--version").splitlines()[0].split()[-1]
 
 
 def keywayd_version():

@@ -29,6 +29,7 @@ add_library(keyway_ctl STATIC
   output/fields.cc output/json.cc output/output.cc output/progress.cc output/quoting.cc output/result.cc
   plugin/demo.cc plugin/dist.cc plugin/elf_file.cc plugin/local_node.cc plugin/plugin.cc plugin/plugin_check.cc
   plugin/plugin_build.cc plugin/test_server.cc
+  plugin/packaging_script.cc plugin/plugin_package.cc
   plugin/plugin_dev.cc plugin/plugin_new.cc plugin/plugin_try.cc
   rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc rewind/plan.cc rewind/rewind_command.cc
   rewind/batches.cc rewind/change_watch.cc rewind/preview.cc rewind/selection.cc

@@ -169,6 +169,7 @@ void AddDemoCommand(Command* root) {
                 return Fail(kError, error);
               return Demo(folder).Run(*duration);
             })
+      ->SetOutput(Command::Output::kText)
       ->Add("duration", duration.get(), "Time to keep writing.");
 }
 

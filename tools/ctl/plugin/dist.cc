@@ -4,15 +4,22 @@
 // and verified by keywayd, which does the same at each start.
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <format>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "commands.h"
-#include "host/common/installation.h"
+#include "host/plugins/dist_lock.h"
+#include "kernel/base/sha256.h"
+#include "keyway/files.hpp"
 #include "keyway/spawn.hpp"
 #include "layout/programs.h"
 #include "output/output.h"
+#include "plugin/packaging_script.h"
 #include "process/runtime.h"
 
 namespace keyway::ctl {
@@ -20,32 +27,44 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// Becomes another program.
-int Become(const std::string& program, const Arguments& words, const std::string& advice) {
-  process::RestoreInheritedLimits();
-  execvp(program.c_str(), MakeArgumentList(words).data());
-  return Fail(kError, "cannot run " + program + ": " + std::strerror(errno) + ". " + advice);
-}
+// The default is not empty, so that an unset shell variable cannot turn the comparison off.
+constexpr char kAnyLockHash[] = "any";
 
 int RunBuild(const std::string& file, const std::string& output, bool is_locked) {
-  const fs::path script = FindInstallationRoot() + "/share/keyway/dist/main.py";
-  if (access(script.c_str(), R_OK) != 0) {
-    return Fail(kError, script.string() + ": " + std::strerror(errno) +
-                            ". `dist build` needs this script: " + layout::AdviseInstalling("keyway-ctl"));
-  }
-  Arguments words = {"python3", "-B", script, file, "--output", output};
-  if (is_locked) words.push_back("--locked");
-  return Become("python3", words, "`dist build` needs Python 3.11 or later: install the package python3");
+  Arguments words = {"--output=" + output, "--", file};
+  if (is_locked) words.insert(words.begin(), "--locked");
+  return RunPackagingScript("dist build", words);
 }
 
-int RunVerify(const std::string& directory, const std::string& lock) {
+// The lock has the hash of every other file, so its own hash identifies them all.
+int CheckLockHash(const std::string& lock, const std::string& expected) {
+  if (expected.size() != 64 || !std::ranges::all_of(expected, absl::ascii_isxdigit))
+    return Fail(kBadArguments, "--sha256 needs the 64 hexadecimal digits that `plugin package` printed");
+  std::string text;
+  if (const std::string error = ReadFileOrPipe(lock, size_t{1} << 20, &text); !error.empty())
+    return Fail(kError, std::format("{}: {}. Nothing was verified", lock, error));
+  const std::string found = Sha256(text).Hex();
+  if (absl::EqualsIgnoreCase(found, expected)) return kOk;
+  return Fail(kError, std::format("{} has the sha256 {}, but {} was expected. These files come from another "
+                                  "build: install the intended package, or correct the hash",
+                                  lock, found, expected));
+}
+
+int RunVerify(const std::string& directory, const std::string& lock, const std::string& sha256) {
   std::error_code error;
   const fs::path root = fs::canonical(directory, error);
   if (error) return Fail(kError, directory + ": " + error.message());
+  if (sha256 != kAnyLockHash) {
+    const int code = CheckLockHash(lock.empty() ? (root / kDistLockPath).string() : lock, sha256);
+    if (code != kOk) return code;
+  }
   Arguments words = {"keywayd", "--verify", root};
   if (!lock.empty()) words.insert(words.end(), {"--lock", lock});
-  return Become(layout::FindProgram("keywayd"), words,
-                "`dist verify` needs keywayd in the directory of keywayctl: install the package keyway");
+  const std::string program = layout::FindProgram("keywayd");
+  process::RestoreInheritedLimits();
+  execvp(program.c_str(), MakeArgumentList(words).data());
+  return Fail(kError, "cannot run " + program + ": " + std::strerror(errno) +
+                          ". `dist verify` needs keywayd in the directory of keywayctl: install the package keyway");
 }
 
 }  // namespace
@@ -61,16 +80,20 @@ void AddDistCommands(Command* root) {
                     return Fail(kBadArguments, "dist build needs one argument, the path of dist.toml");
                   return RunBuild(words[0], *output, *is_locked);
                 });
+  build->SetOutput(Command::Output::kResult);
   build->Explain("The file format is described in /usr/share/doc/keyway/extend/distribution.md.");
   build->Add("output,o", output.get(), "Directory for the results.");
   build->Add("locked", is_locked.get(), "Fail if an input differs from the dist.lock next to dist.toml.");
   auto lock = std::make_shared<std::string>();
-  dist->Add("verify <directory>", "List the files of a distribution that differ from its lock file",
+  auto sha256 = std::make_shared<std::string>(kAnyLockHash);
+  dist->Add("verify <directory>", "List the files of a distribution or a plugin package that differ from its lock file",
             [=](const Arguments& words) {
               if (words.size() != 1)
                 return Fail(kBadArguments, "dist verify needs one argument, the distribution's directory");
-              return RunVerify(words[0], *lock);
+              return RunVerify(words[0], *lock, *sha256);
             })
+      ->SetOutput(Command::Output::kText)
+      ->Add("sha256", sha256.get(), "Require this SHA-256 of the lock file, which `plugin package` prints.")
       ->Add("lock", lock.get(),
             "Verify against this trusted copy of dist.lock. An attacker could replace the one in the "
             "distribution.");

@@ -13,6 +13,7 @@
 #include "host/common/installation.h"
 #include "output/output.h"
 #include "plugin/plugin_check.h"
+#include "plugin/plugin_package.h"
 #include "plugin/plugin_try.h"
 #include "site/sites.h"
 
@@ -237,7 +238,8 @@ int RunInspectRunning(const Context& context, const std::string& name) {
 }  // namespace
 
 void AddPluginCommands(Command* root, const Context* context) {
-  Command* const plugin = root->Add("plugin", "Create, test and inspect plugins");
+  Command* const plugin = root->Add("plugin", "Create, test, package and inspect plugins");
+  plugin->SetOutput(Command::Output::kJson);
   auto list_running = std::make_shared<bool>(false);
   Command* const list = plugin->Add(
       "list [directory]", "List the plugins in a directory or on a running node",
@@ -269,6 +271,7 @@ void AddPluginCommands(Command* root, const Context* context) {
   AddPluginNewCommand(plugin);
   AddPluginBuildCommand(plugin);
   AddPluginDevCommand(plugin);
+  AddPluginPackageCommand(plugin);
   auto options = std::make_shared<std::vector<std::string>>();
   auto json = std::make_shared<bool>(false);
   Command* const check = plugin->Add(
@@ -284,7 +287,7 @@ void AddPluginCommands(Command* root, const Context* context) {
   check->Add("option", options.get(),
              "Set a plugin option as KEY=VALUE, if the plugin requires it. May be repeated.");
   check->Add("json", json.get(), "Print JSON. The same as -w json.");
-  AddPluginTryCommands(plugin);
+  AddPluginTryCommands(plugin, context);
 }
 
 }  // namespace keyway::ctl

@@ -24,8 +24,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr char kRustSdkLink[] = "keyway-sdk";
-
 absl::Status RunBuildTool(const std::vector<std::string>& words) {
   SpawnOptions options;
   options.output = STDERR_FILENO;
@@ -122,6 +120,7 @@ void AddPluginBuildCommand(Command* plugin) {
   plugin
       ->Add("build [directory]", "Build a plugin with CMake or Cargo, and print the path of its library",
             [=](const Arguments& words) { return RunPluginBuild(words, *build_directory); })
+      ->SetOutput(Command::Output::kText)
       ->Add("build-dir", build_directory.get(),
             "Directory for the results. The default is build for CMake, and target for Cargo.");
 }

@@ -11,6 +11,8 @@
 
 namespace keyway::ctl {
 
+inline constexpr char kRustSdkLink[] = "keyway-sdk";
+
 // Builds the project in `source`, with the tools' output on standard error, and returns its plugin libraries: at least
 // one. An empty `build_directory` selects the build tool's usual one.
 absl::StatusOr<std::vector<std::string>> BuildPlugins(const std::filesystem::path& source,

@@ -184,6 +184,7 @@ void AddPluginDevCommand(Command* plugin) {
   Command* const dev =
       plugin->Add("dev [library]", "Build the plugin in this directory and run temporary nodes with it",
                   [=](const Arguments& words) { return RunDev(words, *flags); });
+  dev->SetOutput(Command::Output::kText);
   dev->Add("members", &flags->members, "Number of nodes to run, from 1 to 9.")
       ->Add(
           "port", &flags->port,

@@ -2,7 +2,10 @@
 //
 // plugin new: the files of a plugin that works, from the templates of the SDK (sdk/templates).
 #include <algorithm>
+#include <cerrno>
+#include <cstring>
 #include <filesystem>
+#include <format>
 #include <fstream>
 #include <iterator>
 #include <map>
@@ -13,6 +16,7 @@
 #include "host/common/installation.h"
 #include "layout/programs.h"
 #include "output/output.h"
+#include "output/result.h"
 #include "plugin/plugin_build.h"
 #include "plugin/sdk_prefix.h"
 
@@ -38,24 +42,58 @@ std::vector<std::string> FoldersOf(const fs::path& folder) {
   return names;
 }
 
-// Copies the files of `from`; those of its folders too if `with_folders`.
-void Fill(const fs::path& from, bool with_folders, const fs::path& to, const Words& words) {
+using ProjectFiles = std::map<fs::path, std::string>;  // The content of each file.
+
+// Adds the files of the template `from`, and those of its folders if `with_folders`.
+void AddTemplateFiles(const fs::path& from, bool with_folders, const fs::path& to, const Words& words,
+                      ProjectFiles* files) {
   if (!fs::exists(from)) return;
   for (const fs::directory_entry& entry : fs::directory_iterator(from)) {
     const fs::path target = to / absl::StrReplaceAll(entry.path().filename().string(), words);
     if (entry.is_directory()) {
-      if (!with_folders) continue;
-      fs::create_directory(target);
-      Fill(entry.path(), true, target, words);
+      if (with_folders) AddTemplateFiles(entry.path(), true, target, words, files);
       continue;
     }
     std::ifstream in(entry.path(), std::ios::binary);
-    std::ofstream out(target, std::ios::binary);
-    out << absl::StrReplaceAll(std::string(std::istreambuf_iterator<char>(in), {}), words);
-    if (!in || !out.flush())
-      throw fs::filesystem_error("cannot write", target, std::make_error_code(std::errc::io_error));
-    PrintLine(target.string());
+    if (!in) throw fs::filesystem_error("cannot read", entry.path(), std::make_error_code(std::errc::io_error));
+    (*files)[target] = absl::StrReplaceAll(std::string(std::istreambuf_iterator<char>(in), {}), words);
   }
+}
+
+bool HasTemplateText(const fs::path& file, const std::string& text) {
+  std::error_code error;
+  if (!fs::is_regular_file(file, error)) return false;
+  std::ifstream in(file, std::ios::binary);
+  return in && std::string(std::istreambuf_iterator<char>(in), {}) == text;
+}
+
+// An existing directory is never written to. It is accepted if an earlier run has created the same files in it.
+int CreateProject(const std::string& name, const ProjectFiles& files) {
+  const bool is_new = !fs::exists(fs::symlink_status(name)) && fs::create_directory(name);
+  for (const auto& [file, text] : files) {
+    if (is_new) {
+      std::error_code error;
+      fs::create_directories(file.parent_path(), error);
+      std::ofstream out(file, std::ios::binary);
+      if ((out << text).flush()) continue;
+      const std::string reason = std::strerror(errno);
+      fs::remove_all(name, error);
+      return Fail(kError, std::format("cannot write {}: {}", file.string(), reason));
+    }
+    if (!HasTemplateText(file, text)) {
+      return Fail(kError, std::format("{} already exists, and {} is missing or differs from the template: choose "
+                                      "another name or remove the directory",
+                                      name, file.string()));
+    }
+  }
+  RecordChange(is_new);
+  Json paths = Json::array();
+  for (const auto& [file, text] : files) {
+    PrintLine(file.string());
+    paths.push_back(file.string());
+  }
+  AddToResult({{"directory", name}, {"files", paths}});
+  return kOk;
 }
 
 bool IsName(const std::string& name) {
@@ -91,14 +129,15 @@ int Make(const std::string& kind, const std::string& name, const NewFlags& flags
         "invalid plugin name \"" + name +
             "\": start with a lowercase letter, and use at most 64 lowercase letters, digits, '-' and '.'");
   }
-  if (!fs::create_directory(name))
-    return Fail(kError, name + " already exists: choose another name or remove it");
   const std::string id = absl::StrReplaceAll(name, {{"-", "_"}, {".", "_"}});
   const Words words = {{"@NAME@", name}, {"@ID@", id}, {"PLUGIN_ID", id}, {"@KIND@", kind}};
-  Fill(templates / "common", false, name, words);
-  Fill(templates / "common" / flags.language, true, name, words);
-  Fill(templates / kind / flags.language, true, name, words);
+  ProjectFiles files;
+  AddTemplateFiles(templates / "common", false, name, words, &files);
+  AddTemplateFiles(templates / "common" / flags.language, true, name, words, &files);
+  AddTemplateFiles(templates / kind / flags.language, true, name, words, &files);
+  if (const int code = CreateProject(name, files); code != kOk) return code;
   if (flags.language == "rust") {
+    RecordChange(!fs::exists(fs::path(name) / kRustSdkLink));
     if (const absl::Status linked = LinkRustSdk(name, prefix); !linked.ok()) return Fail(kError, MessageOf(linked));
   }
   PrintLine("\nNext: cd " + name + " && keywayctl plugin dev");
@@ -125,6 +164,7 @@ void AddPluginNewCommand(Command* plugin) {
           return Fail(kBadArguments, "plugin new needs two arguments, a kind and a name");
         return Make(words[0], words[1], *flags);
       });
+  make->SetOutput(Command::Output::kResult);
   make->Add("lang", &flags->language, "Language of the plugin: c, cpp or rust.")
       ->OfferValues({"c", "cpp", "rust"})
       ->Add("sdk", &flags->sdk, "Installation prefix of the SDK, if it differs from that of keywayctl.");

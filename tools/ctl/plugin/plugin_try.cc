@@ -54,10 +54,12 @@ int Run(validator::Flags* flags, bool is_bench, const Arguments& files) {
                           layout::AdviseInstalling("keyway-dev"));
 }
 
-void AddOne(Command* plugin, const char* usage, const char* help, bool is_bench) {
+void AddOne(Command* plugin, const Context* context, const char* usage, const char* help, bool is_bench) {
   auto flags = std::make_shared<validator::Flags>();
-  Command* const command =
-      plugin->Add(usage, help, [=](const Arguments& files) { return Run(flags.get(), is_bench, files); });
+  Command* const command = plugin->Add(usage, help, [=](const Arguments& files) {
+    flags->json |= context->flags.is_json();
+    return Run(flags.get(), is_bench, files);
+  });
   validator::VisitFlags(flags.get(), is_bench, [&](const char* name, auto* value, const char* text) {
     command->Add(name, value, text);
   });
@@ -65,9 +67,9 @@ void AddOne(Command* plugin, const char* usage, const char* help, bool is_bench)
 
 }  // namespace
 
-void AddPluginTryCommands(Command* plugin) {
-  AddOne(plugin, "test <file>", "Run the SDK's conformance tests on a plugin", false);
-  AddOne(plugin, "bench <file>", "Benchmark a plugin against the standard plugin of the same kind", true);
+void AddPluginTryCommands(Command* plugin, const Context* context) {
+  AddOne(plugin, context, "test <file>", "Run the SDK's conformance tests on a plugin", false);
+  AddOne(plugin, context, "bench <file>", "Benchmark a plugin against the standard plugin of the same kind", true);
 }
 
 }  // namespace keyway::ctl

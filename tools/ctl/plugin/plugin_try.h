@@ -2,9 +2,10 @@
 #pragma once
 
 #include "cli/command.h"
+#include "cli/context.h"
 
 namespace keyway::ctl {
 
-void AddPluginTryCommands(Command* plugin);  // plugin test, plugin bench
+void AddPluginTryCommands(Command* plugin, const Context* context);  // plugin test, plugin bench
 
 }  // namespace keyway::ctl

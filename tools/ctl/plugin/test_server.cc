@@ -145,6 +145,7 @@ void AddTestServerCommand(Command* root) {
   Command* const command =
       root->Add("test-server", "Run a temporary server for tests, and print its URL when it serves",
                 [=](const Arguments& words) { return RunTestServer(words, *port); });
+  command->SetOutput(Command::Output::kText);
   command->Add("port", port.get(), "Client port on 127.0.0.1. 0 selects a free port.");
   command->Explain(
       "The server stops and its data is deleted when the command gets a signal, or when the reader of its\n"
