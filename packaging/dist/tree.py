@@ -27,7 +27,7 @@ import symbols
 from elf import COMPILER_RUNTIME, drop_run_path, find_loaded, glibc_of, isolate_environment, needed_libraries, run
 from spec import Refused
 
-# Where keywayctl is, which runs PREFIX/share/keyway/dist/build.py; in a build that is a link to the sources.
+# Where keywayctl is, which runs PREFIX/share/keyway/dist/cli.py; in a build that is a link to the sources.
 PREFIX = pathlib.Path(sys.argv[0]).absolute().parents[3]
 MANIFEST_KEYS = ("id", "version", "abi", "license", "stability", "provides", "needs")  # The lock records these.
 # What `conformance = "quick"` tries: the tests that find most in a few seconds.

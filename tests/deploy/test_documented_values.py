@@ -13,6 +13,7 @@ import yaml
 from harness import paths
 from harness.chart import read_pod_config
 from harness.manual import read_blocks, read_page
+from harness.plugin_packages import compile_template
 
 HELM_PAGE = "docs/start/helm.md"
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -43,8 +44,9 @@ def list_mounted_files(objects):
         if mount["name"] == "config":
             files[f"{folder}/keyway.toml"] = read_pod_config(objects, objects)
         elif source := volume.get("secret"):
-            # The only Secret that a reader creates and mounts holds the encryption keys.
-            own = {"data": {"keys": base64.b64encode(os.urandom(32).hex().encode())}}
+            # The Secrets that a reader creates and mounts hold encryption keys or tokens.
+            contents = {"keys": os.urandom(32).hex(), "tokens": "secret root"}
+            own = {"data": {key: base64.b64encode(text.encode()) for key, text in contents.items()}}
             data = objects.get(("Secret", source["secretName"]), own)["data"]
             files |= {f"{folder}/{key}": base64.b64decode(value).decode() for key, value in data.items()}
     if pod["automountServiceAccountToken"]:
@@ -58,7 +60,9 @@ def test_the_chart_and_keywayd_accept_the_example(render, tmp_path, name):
     for path, content in files.items():
         file = pathlib.Path(f"{tmp_path}{path}")
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(re.sub(r'"(/etc/|/var/)', rf'"{tmp_path}\1', content))
+        file.write_text(re.sub(r'"(/etc/|/var/|/opt/)', rf'"{tmp_path}\1', content))
+    for package in yaml.safe_load(list_examples()[name]).get("plugins", []):
+        compile_template(tmp_path / "opt/keyway" / package["id"] / "lib", "auth", package["id"])
     variables = {"KEYWAY_NODE_NAME": "keyway-0", "KEYWAY_ADVERTISE_CLIENT_URLS": "https://localhost:2379"}
     variables |= {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
     command = [paths.KEYWAYD, "--check-config", f"--config={tmp_path}/etc/keyway/config/keyway.toml"]

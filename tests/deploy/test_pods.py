@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import tomllib
@@ -14,9 +15,9 @@ import urllib.request
 import pytest
 import yaml
 
-from harness import kube, monitoring, paths, peers, s3
-from harness.kube_writer import Writer
-from harness.manual import read_blocks
+from harness import kube, monitoring, paths, peers, plugin_packages, s3
+from harness.kube_writer import TokenWriter, Writer
+from harness.manual import read_blocks, read_commands
 
 pytestmark = [pytest.mark.slow, pytest.mark.disk, pytest.mark.machine_network]
 
@@ -255,7 +256,7 @@ def test_the_chart_loses_no_write_through_its_life_cycle(kubernetes, object_stor
         kubernetes, "s3", {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
     )
     create_secret(kubernetes, "encryption", {"keys": os.urandom(32).hex()})
-    plugins = yaml.safe_load(read_blocks("docs/start/helm.md", "yaml")[-1])
+    plugins = yaml.safe_load(read_blocks("docs/start/helm.md#Choose plugins and options", "yaml")[0])
     release = Release(kubernetes, "main", "keyway", networkPolicy={"enabled": True})
     release.apply(
         s3={"endpoint": object_store.endpoint, "credentialsSecret": "s3"},
@@ -365,6 +366,113 @@ def test_the_image_runs_the_commands_of_etcds_image_and_its_own(kubernetes):
     run("variables", "/usr/local/bin/etcdutl", "snapshot", "status", "/var/lib/etcd/variable.etcd/backup.db")
     assert run("etcd", "etcdctl", "version").startswith("etcdctl version: 3.7")
     delete_pods(kubernetes, "image")
+
+
+def follow(kubernetes, folder, *commands):
+    """Runs commands of the manual in `folder`."""
+    programs = f"{paths.KEYWAYCTL.parent}:{kubernetes.programs}:{kubernetes.helm_program.parent}"
+    lines = [f"cd {shlex.quote(str(folder))}", f"PATH={shlex.quote(programs)}:$PATH", *commands]
+    return kubernetes.run("bash", "-euc", "\n".join(lines))
+
+
+def import_package(kubernetes, folder, kind, name, version):
+    """Gives the node the image of a template with this version, and returns its entry for the value `plugins`."""
+    library = plugin_packages.compile_template(folder / version, kind, name, **{'"0.1.0"': f'"{version}"'})
+    result = plugin_packages.package(library, folder / "dist")
+    kubernetes.run_ctr("images", "import", result["files"][1])
+    return {"id": name, "image": f"{name}:{version}", "sha256": result["sha256"]}
+
+
+def install_with_plugins(kubernetes, folder):
+    """Follows the manual, and adds a storage engine and further containers. An import stands in for the registry."""
+    page = plugin_packages.PAGE
+    output = follow(kubernetes, folder, *read_commands(f"{page}#Package the plugin"))
+    push, *commands = read_commands(f"{page}#Run it with the Helm chart")
+    file, name = re.fullmatch(r"skopeo copy oci-archive:(\S+) docker://(\S+)", push).groups()
+    kubernetes.run_ctr("images", "import", folder / file)
+    kubernetes.run_ctr("images", "tag", "docker.io/library/my-auth:0.1.0", name)
+    values = yaml.safe_load(read_blocks(f"{page}#Run it with the Helm chart", "yaml")[0])
+    values["plugins"][0]["sha256"] = plugin_packages.read_hash(output)
+    values["plugins"].append(import_package(kubernetes, folder, "storage", "my-store", "0.1.0"))
+    values["config"] |= QUICK_VALUES["config"] | {"storage": {"plugin": "my-store"}}
+    values["image"] = QUICK_VALUES["image"] | {"tag": "0"}  # This is the image's version.
+    stock = {"image": IMAGE, "imagePullPolicy": "Never", "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}]}
+    values["initContainers"] = [stock | {"name": "first", "args": ["keywayctl", "version"]}]
+    values["sidecars"] = [stock | {"name": "beside", "args": ["keywayctl", "test-server", "--port=12379"]}]
+    release = Release(kubernetes, "plugins", "keyway", **values)
+    (folder / "values.yaml").write_text(yaml.safe_dump(release.values))
+    (folder / "packaging").symlink_to(paths.ROOT / "packaging")
+    in_namespace = ['kubectl() { command kubectl --namespace=plugins "$@"; }', "export HELM_NAMESPACE=plugins"]
+    assert ", my-auth, 0.1.0, " in follow(kubernetes, folder, *in_namespace, *commands)
+    return release
+
+
+def check_plugin_versions(release, version):
+    for number in range(3):
+        listing = release.kubernetes.execute("plugins", f"keyway-{number}", "keywayctl", "plugin", "list", "--running")
+        assert re.findall(r", (my-\w+), ([\d.]+),", listing) == [("my-auth", version), ("my-store", version)]
+
+
+def refuse_another_build(release, plugins):
+    """The values have the new image with the old hash. The first updated pod must not start, and the others stay."""
+    kubernetes, old_pods, good = release.kubernetes, release.pod_ids(), release.values["plugins"]
+    release.apply(plugins=[plugins[0] | {"sha256": good[0]["sha256"]}, good[1]])
+    kubernetes.wait("the hash is refused", lambda: "from another build" in kubernetes.read_log("plugins", "keyway-2"))
+    assert "waiting" in release.pods()["keyway-2"]["status"]["containerStatuses"][0]["state"]
+    assert [name for name, uid in release.pod_ids().items() if uid != old_pods[name]] == ["keyway-2"]
+
+
+def test_the_stock_image_runs_packaged_plugins_through_an_upgrade_and_a_rollback(kubernetes, tmp_path):
+    kubernetes.create_namespace("plugins")
+    release = install_with_plugins(kubernetes, tmp_path)
+    release.wait_for_voters(3)
+    check_plugin_versions(release, "0.1.0")
+    (sidecar,) = [one for one in release.pods()["keyway-0"]["status"]["initContainerStatuses"] if one["name"] == "beside"]
+    assert "running" in sidecar["state"]
+    newer = [import_package(kubernetes, tmp_path, *one, "0.2.0") for one in (("auth", "my-auth"), ("storage", "my-store"))]
+    secrets, token = release.secrets(), (tmp_path / "tokens").read_text().split()[0]
+    ca, password = secrets["keyway-server-tls"]["ca.crt"], secrets["keyway-root"]["root-password"]
+    with pytest.raises(ValueError, match="invalid auth token"):
+        release.ctl("--auth-jwt-token=wrong", "put", "key", "value")
+
+    with TokenWriter(kubernetes, release.host, ca, password, token) as writer:
+        for version, change in [("0.2.0", lambda: release.apply(plugins=newer)), ("0.1.0", lambda: release.helm("rollback"))]:
+            writer.wait_for_progress()
+            old_pods = release.pod_ids()
+            change()
+            release.wait_for_voters(3, replaced=old_pods.values())
+            check_plugin_versions(release, version)
+        release.values = yaml.safe_load((tmp_path / "values.yaml").read_text())
+        refuse_another_build(release, newer)
+        writer.wait_for_progress()
+
+    print(f"{len(writer.acknowledged)} writes were acknowledged")
+    assert writer.failures == []
+    for number in range(2):
+        assert writer.find_missing(release.address(number), writer.acknowledged) == []
+    release.uninstall()
+
+
+def test_the_image_runs_a_mounted_package(kubernetes, tmp_path):
+    """The volumes of the manual's `docker run` become those of a pod."""
+    page = plugin_packages.PAGE
+    follow(kubernetes, tmp_path, *read_commands(f"{page}#Package the plugin"))
+    follow(kubernetes, tmp_path, "mkdir opt config", "tar xzf dist/*.tar.gz -C opt", "cp tokens config")
+    sections = read_blocks(f"{page}#Install it beside the packages or an archive", "toml")[0]
+    (tmp_path / "config/keyway.toml").write_text((paths.ROOT / "packaging/keyway.toml").read_text() + sections)
+    places = {"/opt/keyway": "opt", "$PWD/config": "config"}
+    (command,) = read_commands(f"{page}#Run it in the image")
+    mounts, volumes = [], []
+    for source, target in re.findall(r'-v "?(\S+):(\S+):ro', command):
+        mounts.append({"name": places[source], "mountPath": target, "readOnly": True})
+        volumes.append({"name": places[source], "hostPath": {"path": str(tmp_path / places[source])}})
+    kubernetes.create_namespace("mounted", "privileged")
+
+    start_pod(kubernetes, "mounted", "keyway", {"volumeMounts": mounts}, volumes=volumes)
+
+    listing = ["keywayctl", "plugin", "list", "--running"]
+    assert "my-auth" in kubernetes.wait("the node serves", lambda: kubernetes.execute("mounted", "keyway", *listing))
+    delete_pods(kubernetes, "mounted")
 
 
 def test_the_services_of_the_compose_file_form_a_cluster(kubernetes, need):

@@ -32,6 +32,7 @@ NOT_RUN = {
     "keywayctl dist build": DIST,
     "keywayctl dist verify": DIST,
     "keywayctl plugin new": PLUGINS,
+    "keywayctl plugin package": "integration/packaging/test_plugin_package.py runs it",
     "keywayctl plugin build": "integration/packaging/test_dist_sources.py runs it",
     "keywayctl test-server": "integration/tools/test_test_server.py runs it, with the examples of its page",
     "keywayctl plugin dev": PLUGINS,

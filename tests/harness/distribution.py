@@ -9,6 +9,7 @@ from harness.busy_machine import LOW_PRIORITY
 from harness.manual import read_blocks, read_commands
 
 PAGE = "docs/extend/distribution.md"
+MINIMAL = f"{PAGE}#Choose every plugin yourself"
 NAME = "keyway-edge-1.0.0"
 # With this argument, make only checks that its CMake targets exist. A build would replace programs that other tests run.
 WITHOUT_COMPILING = "compile=@ninja -C build -t commands $(1) >/dev/null"
@@ -24,7 +25,7 @@ def run(folder, *words, **environment):
 
 def write_files(folder, **changes):
     """The files of the page; `changes` are put in for what stands there."""
-    for block in read_blocks(PAGE, "toml"):
+    for block in read_blocks(MINIMAL, "toml"):
         for old, new in changes.items():
             block = block.replace(old, new)
         (folder / block.split()[1]).write_text(block)
@@ -32,7 +33,7 @@ def write_files(folder, **changes):
 
 def commands():
     """Those of the page. Its node listens on a port that all share, so it only reads its configuration."""
-    found = read_commands(PAGE)
+    found = read_commands(MINIMAL) + read_commands(f"{PAGE}#The lock file")
     return [f"{command} --check-config" if "bin/keywayd" in command else command for command in found]
 
 

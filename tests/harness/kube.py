@@ -158,16 +158,19 @@ class Kubernetes:
         files = sorted((self.folder / "log" / "pods").glob(f"{namespace}_{pod}_*/*/*.log"))
         return "".join(file.read_text() for file in files)
 
+    def run_ctr(self, *arguments):
+        enter = ["nsenter", f"--target={self.pid}", "--mount", "--pid"]
+        return self.run(*enter, "ctr", "--namespace=k8s.io", *arguments)
+
     @contextlib.contextmanager
     def frozen(self, pod):
         """Suspends the processes of a pod's container."""
         container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
-        enter = ["nsenter", f"--target={self.pid}", "--mount", "--pid", "ctr", "--namespace=k8s.io", "tasks"]
-        self.run(*enter, "kill", "--signal=SIGSTOP", container)
+        self.run_ctr("tasks", "kill", "--signal=SIGSTOP", container)
         try:
             yield
         finally:
-            self.run(*enter, "kill", "--signal=SIGCONT", container)
+            self.run_ctr("tasks", "kill", "--signal=SIGCONT", container)
 
     def run_add_ons(self):
         while not self.stopping.wait(0.3):

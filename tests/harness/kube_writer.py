@@ -9,7 +9,11 @@ import json
 import random
 import socket
 import ssl
+import subprocess
 import threading
+from typing import Any
+
+from harness import paths
 
 
 def encode(text):
@@ -82,3 +86,27 @@ class Writer:
 
         stored = {one["key"]: one["value"] for one in self.kubernetes.wait("a read", read).get("kvs", [])}
         return [key for key in keys if stored.get(encode(key)) != encode(key)]
+
+
+class TokenWriter(Writer):
+    """Writes with keywayctl and a bearer token, and keeps every failure. Like an application, it knows all ready pods."""
+
+    def __init__(self, kubernetes: Any, host: str, ca: str, password: str, token: str) -> None:
+        super().__init__(kubernetes, host, ca, password)
+        self.bearer_token = token
+        self.failures: list[str] = []
+
+    def write(self) -> None:
+        for number in itertools.count():
+            if self.stopping.wait(0.05):
+                return
+            key, addresses = f"write/{number:07}", list(self.kubernetes.addresses.get(self.host, []))
+            random.shuffle(addresses)
+            endpoints = ",".join(f"https://{address}:2379" for address in addresses)
+            # The certificates name no address of a pod.
+            flags = [f"--endpoints={endpoints}", "--insecure-skip-tls-verify", "--command-timeout=60s"]
+            try:
+                self.kubernetes.run(paths.KEYWAYCTL, *flags, f"--auth-jwt-token={self.bearer_token}", "put", key, key)
+                self.acknowledged.append(key)
+            except (ValueError, subprocess.TimeoutExpired) as error:
+                self.failures.append(str(error))

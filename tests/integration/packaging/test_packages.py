@@ -11,7 +11,7 @@ import tarfile
 import pytest
 
 from harness import distribution
-from harness import NO_CLOUD, monitoring, paths
+from harness import NO_CLOUD, monitoring, paths, plugin_packages
 from harness.links import LINK, find_dead_links
 from harness.manual import read_commands
 from harness.root import Root
@@ -132,6 +132,24 @@ def test_the_integrators_page_works_with_the_packages_that_it_names(packages, ma
     told = root.run("bash", "-c", script, limit_s=300)
 
     assert "match the lock file" in told, told
+
+
+def test_a_packaged_plugin_runs_on_the_packages_and_outlives_their_upgrade(packages, make_root):
+    root = make_root()
+    root.run_services()
+    install(root, packages, "keyway", "keyway-ctl", "keyway-dev")
+
+    def follow(*lines):
+        return root.run("bash", "-euc", "\n".join(["cd /run/test", *lines]), limit_s=300)
+
+    told = follow(*read_commands(f"{plugin_packages.PAGE}#Package the plugin"))
+    assert "match the lock file" in follow(*plugin_packages.list_installation_commands(told))
+    install(root, packages, "keyway", "keyway-ctl")
+    follow(*read_commands(f"{plugin_packages.PAGE}#Upgrade the server beneath the plugin"))
+
+    assert root.services_asked() == ["start", "restart", "restart"]
+    follow("keywayctl user add root --no-password", "keywayctl user grant-role root root", "keywayctl auth enable")
+    assert follow('keywayctl --auth-jwt-token "$(cut -d" " -f1 tokens)" put greeting hello') == "OK\n"
 
 
 def test_data_and_configuration_outlive_upgrade_and_removal(packages, make_root):
