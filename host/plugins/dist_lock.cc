@@ -8,6 +8,7 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <format>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
@@ -56,6 +57,22 @@ std::string ExplainBrokenSeal(std::string text) {
 
 absl::Status Damaged(const std::string& file, const std::string& what) {
   return absl::DataLossError(absl::StrCat(file, ": ", what, kRemedy));
+}
+
+std::string ExplainAddedFile(const fs::path& file, const std::string& root) {
+  const std::string name = file.filename();
+  const std::string fault = std::format("{}: is not in {}", file.string(), kDistLockPath);
+  if (name.ends_with(".so")) {
+    return std::format(
+        "{}: remove it from this directory. To run it as a plugin, move it and its libraries to a directory outside "
+        "{}/, and configure its absolute path, such as plugin = \"/opt/plugins/{}\"",
+        fault, root, name);
+  }
+  if (name.contains(".so.")) {
+    return fault + ": remove it from this directory. If a plugin needs it, move both to a directory such as "
+                   "/opt/plugins, and configure the plugin's absolute path";
+  }
+  return fault + ": remove it";
 }
 
 }  // namespace
@@ -114,9 +131,7 @@ absl::Status DistLock::Check(const std::string& path, int fd) const {
   const auto found = files_.find(path.substr(root_.size() + 1));
   if (found == files_.end()) {
     if (is_of_packages_) return absl::OkStatus();
-    return absl::FailedPreconditionError(
-        absl::StrCat(path, ": is not in ", kDistLockPath,
-                     ": add it to dist.toml and rebuild the distribution, or move it out of this directory"));
+    return absl::FailedPreconditionError(ExplainAddedFile(path, root_));
   }
   struct stat info;
   if (fstat(fd, &info) != 0) return absl::NotFoundError(absl::StrCat(path, ": ", std::strerror(errno)));
@@ -159,7 +174,7 @@ std::vector<std::string> DistLock::FindFaults() const {
       const std::string path = entry->path();
       const bool is_folder = fs::is_directory(entry->symlink_status(gone));
       if (is_folder || files_.contains(path.substr(root_.size() + 1))) continue;
-      faults.push_back(absl::StrCat(path, ": is not in ", kDistLockPath, ": remove it"));
+      faults.push_back(ExplainAddedFile(path, root_));
     }
     if (error && error != std::errc::no_such_file_or_directory) {
       faults.push_back(absl::StrCat(folder, ": cannot be listed: ", error.message()));

@@ -69,6 +69,17 @@ TEST_F(DistLockTest, LoadsNothingElseOfItsFolderButWhatTheOperatorHasElsewhere) 
   EXPECT_EQ(Load(FIXTURE_DIR "/fixture-good.so"), "");
 }
 
+TEST_F(DistLockTest, ExplainsHowToRunAnAddedPlugin) {
+  fs::copy_file(FIXTURE_DIR "/fixture-good.so", root_ / "lib/keyway/plugins/mine.so");
+
+  const std::vector<std::string> faults = lock_.FindFaults();
+
+  ASSERT_EQ(faults.size(), 1u);
+  EXPECT_TRUE(faults[0].contains("to a directory outside " + root_.string())) << faults[0];
+  EXPECT_TRUE(faults[0].ends_with("absolute path, such as plugin = \"/opt/plugins/mine.so\"")) << faults[0];
+  EXPECT_EQ(Load("mine"), faults[0]);
+}
+
 // The dynamic linker looks into lib/glibc-hwcaps before lib.
 TEST_F(DistLockTest, ALinkToAFolderOfOtherLibrariesIsNamed) {
   fs::create_directory_symlink(FIXTURE_DIR, root_ / "lib/glibc-hwcaps");

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-add_library(keyway_loader STATIC loader.cc manifest.cc tables.cc)
+add_library(keyway_loader STATIC library_trust.cc loader.cc manifest.cc tables.cc)
 target_link_libraries(keyway_loader PUBLIC keyway_base absl::status absl::cord absl::statusor absl::strings
   ${CMAKE_DL_LIBS})
 
@@ -37,5 +37,6 @@ if(KEYWAY_TESTS)
   add_library(keyway_fixtures INTERFACE)
   target_compile_definitions(keyway_fixtures INTERFACE FIXTURE_DIR="${fixture_dir}")
   add_dependencies(keyway_fixtures ${fixtures})
-  keyway_test(NAME loader_test SOURCES loader_test.cc manifest_test.cc LIBS keyway_loader keyway_fixtures check-host_static)
+  keyway_test(NAME loader_test SOURCES library_trust_test.cc loader_test.cc manifest_test.cc
+    LIBS keyway_loader keyway_fixtures check-host_static)
 endif()

@@ -22,8 +22,8 @@
 #include "kernel/base/check.h"
 #include "kernel/plugin/faults.h"
 #include "kernel/plugin/library_opener.h"
+#include "kernel/plugin/library_trust.h"
 #include "kernel/plugin/manifest.h"
-#include "keyway/trust.hpp"
 
 namespace keyway {
 namespace {
@@ -61,8 +61,7 @@ absl::StatusOr<Inspected> InspectFile(const std::string& path, const PluginLoade
   if (fstat(fd, &found.info) != 0) return failed(path);
   if (!S_ISREG(found.info.st_mode)) return absl::InvalidArgumentError(path + ": not a regular file");
   for (const std::string& way : {path, found.path}) {  // The first may have led elsewhere a moment ago.
-    if (const std::string fault = FaultOfLibrary(way); !fault.empty())
-      return absl::PermissionDeniedError(fault);
+    if (absl::Status trusted = CheckLibraryTrust(way); !trusted.ok()) return trusted;
   }
   if (maybe_check) {
     if (absl::Status locked = maybe_check(found.path, fd); !locked.ok()) return locked;

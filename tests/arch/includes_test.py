@@ -59,13 +59,14 @@ FORBIDDEN_SYSTEM = re.compile(
     r"|netinet/.*|arpa/.*|sys/(socket|mman|stat|epoll|file|random|time|uio|un)\.h)$")
 SYSTEM_ALLOWED = {
     "kernel/plugin/loader.cc": {"dlfcn.h", "fcntl.h", "sys/stat.h", "filesystem"},
+    "kernel/plugin/library_trust.cc": {"sys/stat.h", "filesystem", "fstream"},
     "kernel/base/futex.h": {"linux/futex.h"},
     "kernel/base/check.h": {"poll.h"},
     "kernel/base/log.cc": {"poll.h"},
 }
 # Whose files are trusted is the same for keywayd and for keywayctl.
 HELPER_ALLOWED = {
-    "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
+    "kernel/plugin/library_trust.cc": {"keyway/trust.hpp"},
 }
 INCLUDE = re.compile(r'^\s*#\s*include\s*([<"])([^>"]+)[>"]', re.M)
 SUFFIXES = {".h", ".hpp", ".c", ".cc", ".cpp"}
