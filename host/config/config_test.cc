@@ -36,8 +36,6 @@ constexpr kw_config_field kStoreFields[] = {
     {"tls.ca", "path", "", "trusted roots"},
     {"tags", "strings", "[\"x\", \"y\"]", "labels"},
 };
-// Without tls.ca, whose default is no path.
-constexpr std::span<const kw_config_field> kFewFields = std::span(kStoreFields).first(6);
 
 std::string Errors(std::string_view text) {
   std::vector<ConfigError> errors;
@@ -53,7 +51,7 @@ std::string StoreErrors(const std::string& options) {
   std::vector<ConfigError> errors;
   Config config = ParseConfig(WithMembers("[storage]\n" + options), "keyway.toml", &errors);
   EXPECT_EQ(FormatErrors("keyway.toml", errors), "");
-  CheckPluginOptions(config, config.plugins.at(1), kFewFields, &errors);
+  CheckPluginOptions(config, config.plugins.at(1), kStoreFields, &errors);
   return FormatErrors("keyway.toml", errors);
 }
 
@@ -313,6 +311,24 @@ TEST(PluginOptions, ReportEveryWrongType) {
             "keyway.toml:7:8: storage.mode: expected one of \"safe\", \"fast\", got a date\n");
 }
 
+TEST(PluginOptions, APathWithAnEmptyDefaultIsOptional) {
+  constexpr kw_config_field kFields[] = {{"bare", "path", "", ""}, {"token_file", "path", "\"\"", ""}};
+  for (const std::string lines : {"", "bare = \"\"\ntoken_file = \"\"\n"}) {
+    std::vector<ConfigError> errors;
+    const Config config = ParseConfig(WithMembers("[storage]\n" + lines), "keyway.toml", &errors);
+
+    const Options options = CheckPluginOptions(config, config.plugins.at(1), kFields, &errors);
+
+    EXPECT_EQ(FormatErrors("keyway.toml", errors), "");
+    ASSERT_EQ(options.list.size(), 2u);
+    for (const Option& option : options.list) {
+      EXPECT_EQ(option.values, std::vector<std::string>{""});
+      EXPECT_EQ(option.literal, "\"\"");
+    }
+  }
+  EXPECT_EQ(StoreErrors("tls.ca = 1\n"), "keyway.toml:6:10: storage.tls.ca: expected a path, got 1\n");
+}
+
 TEST(PluginOptions, MissingRequiredOptionCarriesItsDoc) {
   constexpr kw_config_field kFields[] = {{"url", "string", nullptr, "where to go"},
                                          {"odd", "float(1)", "1", ""}};
@@ -335,7 +351,7 @@ TEST(PrintConfig, IsValidTomlThatMeansTheSame) {
     std::vector<Options> all;
     for (const PluginSection& section : of.plugins) {
       std::span<const kw_config_field> fields;
-      if (section.kind == "storage") fields = kFewFields;
+      if (section.kind == "storage") fields = kStoreFields;
       if (section.kind == "api") fields = kApi;
       all.push_back(CheckPluginOptions(of, section, fields, &errors));
     }
@@ -410,7 +426,7 @@ TEST(Config, SurvivesMutatedInput) {
     std::vector<ConfigError> errors;
     Config config = ParseConfig(text, "keyway.toml", &errors);
     for (const PluginSection& section : config.plugins) {
-      CheckPluginOptions(config, section, kFewFields, &errors);
+      CheckPluginOptions(config, section, kStoreFields, &errors);
     }
     PrintConfig(config, {});
   }

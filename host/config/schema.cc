@@ -7,6 +7,7 @@
 #include <numeric>
 
 #include "kernel/base/bytes.h"
+#include "keyway/descriptor.h"
 #include "keyway/option.h"
 
 namespace keyway {
@@ -273,7 +274,8 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
       continue;
     }
     const RawValue& raw = set != nullptr ? *set : fallback;
-    auto values = Convert(*type, raw);
+    const bool is_optional_path = kw_is_optional_path(&field) != 0;
+    auto values = Convert(is_optional_path ? *ParseOptionType("string") : *type, raw);
     const bool is_text = type->kind == OptionType::Kind::kString || type->kind == OptionType::Kind::kStrings;
     const bool is_secret = type->kind == OptionType::Kind::kSecret || (is_text && HasSecretName(field.key));
     if (!values && set == nullptr && given != supplied.end() && !errors->empty())
@@ -285,7 +287,7 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
     }
     if (!values) {
       errors->push_back({raw.place.line != 0 ? raw.place : section.place,
-                         name + ": expected " + type->Describe() + ", got " +
+                         name + ": expected " + (is_optional_path ? "a path" : type->Describe()) + ", got " +
                              (is_secret ? "another value (secret)" : raw.Shown()) +
                              (set == nullptr ? " as the default (a bug in the plugin)" : "")});
       continue;

@@ -129,16 +129,28 @@ PROMISE(Authenticator, KnowsATokenByAllOfIt, "authenticate: denies a token unles
 }
 
 PROMISE(Authenticator, PassesOnForeignTokens,
-        "KW_AUTH_CHAINS: authenticate returns NOT_FOUND for the token of another authenticator") {
+        "authenticate: passes an unknown token on to the next authenticator of the chain") {
   Begin();
   if (HasFailure()) return;
   if (!Knows(KW_EVIDENCE_TOKEN) || !Has(KW_AUTH_CHAINS)) GTEST_SKIP() << "the plugin does not pass tokens on";
   remaining = 1;
+  // The author of a webhook service knows its protocol, and not the C ABI.
+  const bool is_webhook = std::string_view(Provider(KW_AUTHENTICATOR).id) == "webhook";
   // The second is a JWT of the issuer https://other.invalid.
   for (const char* token : {"token-of-another-plugin",
                             "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL290aGVyLmludmFsaWQifQ.c2lnbmF0dXJl"}) {
-    EXPECT_EQ(Ask(KW_EVIDENCE_TOKEN, token), KW_NOT_FOUND)
-        << "the next authenticator would never see the token " << token;
+    const int32_t code = Ask(KW_EVIDENCE_TOKEN, token);
+    if (is_webhook && code == KW_UNAUTHENTICATED) {
+      FAIL() << "the service refused the unknown token " << token
+             << ", so the next [[auth]] section would never see it. For a token that the service did not issue, "
+                R"(return {"allow": false, "unknown_token": true})";
+    }
+    if (is_webhook && code == KW_UNAVAILABLE) {
+      FAIL() << "the service gave no valid result for the unknown token " << token
+             << R"(. Check that it runs, and that it returns {"allow": false, "unknown_token": true})";
+    }
+    EXPECT_EQ(code, KW_NOT_FOUND) << "the next authenticator would never see the token " << token
+                                  << ": with KW_AUTH_CHAINS, return KW_NOT_FOUND for it";
   }
 }
 

@@ -3,6 +3,7 @@
 
 #include <string_view>
 
+#include "keyway/descriptor.h"
 #include "keyway/option.h"
 #include "keyway/slice.hpp"
 
@@ -88,7 +89,7 @@ std::string ReadOptions(const kw_descriptor& plugin, const std::vector<std::stri
     if (values.empty() && type != "strings") values.push_back(Unquoted(field.fallback));
     for (const std::string& value : values) {
       std::string converted;
-      const std::string error = ConvertOption(type, value, &converted);
+      const std::string error = ConvertOption(kw_is_optional_path(&field) != 0 ? "string" : type, value, &converted);
       if (!error.empty()) return "\"" + key + "\": " + error;
       out->emplace_back(key, converted);
     }

@@ -77,13 +77,28 @@ std::string Quoted(const std::string& text) {
   return nlohmann::json(text).dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
 }
 
+// A plugin may also take a path as a string, as it must for a list of paths. Such a value counts only if the file exists
+// and the option's name or the value's form suggests a path, because any word could be the name of a file.
+bool IsPathValue(const kw_config_field& field, const std::string& value) {
+  const std::string_view type = field.type;
+  if (value.empty()) return false;
+  if (type != "string" && type != "strings") return type == "path";
+  std::error_code error;
+  const fs::file_status status = fs::status(fs::path(home) / value, error);
+  const std::string_view key = field.key, last_word = key.substr(key.find_last_of("._-") + 1);
+  for (const std::string_view word : {"file", "files", "dir", "directory", "path", "paths", "socket"}) {
+    if (last_word == word) return fs::exists(status);
+  }
+  return fs::is_regular_file(status) && value.find_first_of("./") != std::string::npos;
+}
+
 // The options of the command line, whose paths begin where it was typed.
 std::vector<std::string> GivenOptions(const kw_descriptor& plugin,
                                       std::vector<std::string> words = flags.options) {
   for (std::string& word : words) {
     const size_t mark = word.find('=');
     for (size_t i = 0; i < plugin.field_count && mark != std::string::npos; ++i) {
-      if (std::string_view(plugin.fields[i].type) != "path" || word.substr(0, mark) != plugin.fields[i].key)
+      if (word.substr(0, mark) != plugin.fields[i].key || !IsPathValue(plugin.fields[i], word.substr(mark + 1)))
         continue;
       word = word.substr(0, mark + 1) + (fs::path(home) / word.substr(mark + 1)).string();
     }

@@ -123,6 +123,12 @@ static inline const kw_host_key *kw_find_host_key(const char *key, const char *c
   return NULL;
 }
 
+/* Whether the option is a path with an empty default. Its value is empty unless the user gives a path. */
+static inline int kw_is_optional_path(const kw_config_field *field) {
+  return strcmp(field->type, "path") == 0 && field->fallback != NULL &&
+         (field->fallback[0] == '\0' || strcmp(field->fallback, "\"\"") == 0);
+}
+
 static inline size_t kw_check_field(const kw_descriptor *plugin, size_t index, const kw_faults *faults) {
   const kw_config_field *const field = &plugin->fields[index];
   kw_option_type type;
@@ -156,7 +162,7 @@ static inline size_t kw_check_field(const kw_descriptor *plugin, size_t index, c
     return kw_tell(faults, "%s: the option %s %s, so the plugin's default is never used: remove the default",
                    plugin->id, field->key, own->meaning);
   }
-  if (field->fallback == NULL || kw_is_option_default(&type, field->fallback)) return 0;
+  if (field->fallback == NULL || kw_is_optional_path(field) || kw_is_option_default(&type, field->fallback)) return 0;
   return kw_tell(faults, "%s: the default of the option %s, %s, is not a valid value of type %s", plugin->id,
                  field->key, field->fallback, field->type);
 }

@@ -76,3 +76,22 @@ def test_the_validator_checks_a_service_of_tokens(tmp_path: pathlib.Path) -> Non
         report = run_keywayctl("plugin", "test", paths.BUILD / "lib/keyway/plugins/webhook.so", *words).stdout
 
         assert "passed    Authenticator.KnowsATokenByAllOfIt" in report
+
+
+@pytest.mark.parametrize(
+    ("result", "cause"),
+    [({"allow": False}, "the service refused"), (Response(500), "the service gave no valid result for")],
+)
+def test_the_validator_names_the_field_for_unknown_tokens(
+    tmp_path: pathlib.Path, result: dict[str, bool] | Response, cause: str
+) -> None:
+    with Service(lambda _: result, path=tmp_path / "s") as service:
+        options = [f"socket={service.address['socket']}", "verify_tokens=true", "timeout=5s"]
+        words = ["--only=Authenticator.PassesOnForeignTokens", *(f"--option={one}" for one in options)]
+        library = paths.BUILD / "lib/keyway/plugins/webhook.so"
+
+        report = run_keywayctl("plugin", "test", library, *words, code=1).stdout
+
+        assert f"{cause} the unknown token" in report
+        assert '{"allow": false, "unknown_token": true}' in report
+        assert "KW_" not in report and "NOT_FOUND" not in report

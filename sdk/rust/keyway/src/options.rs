@@ -22,6 +22,8 @@ impl Options {
     }
 
     /// An option of the types "string", "secret", "path" and "enum(...)".
+    ///
+    /// A path with an empty default (`group_file: "path" = ""`) is optional. Its text is empty unless the user sets it.
     pub fn text(&self, key: &str) -> &str {
         let found = self.0.iter().find(|(name, _)| name == key);
         found.map_or_else(|| panic!("the plugin has no option `{key}`: add it to plugin!"), |(_, value)| value)
