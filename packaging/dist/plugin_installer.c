@@ -2,16 +2,15 @@
  *
  * The entry point of a plugin's image. It copies the package to the volume at /target, because older versions of Kubernetes cannot
  * mount an image. It uses no C library, so that the image needs no other file, and any toolchain can link it.
- *
- * plugin_package.py defines DIRECTORIES, with each parent before its children, and FILES, as pairs of a source and a target.
  */
 #include <fcntl.h>
 #include <sys/syscall.h>
 
 enum { kSendBytesMax = 1 << 30, kExists = -17, kStandardError = 2 };
 
-static const char* const kDirectories[] = {DIRECTORIES, 0};
-static const char* const kFiles[] = {FILES, 0};
+/* plugin_package.py appends the definitions of these lists. Both end with a null pointer. */
+extern const char* const kDirectories[]; /* Each parent precedes its children. */
+extern const char* const kFiles[];       /* A source and its target alternate. */
 
 /* Returns the result, or the negative error number. */
 static long CallKernel(long number, long first, long second, long third, long fourth) {
@@ -44,7 +43,8 @@ static void PrintText(const char* text) {
 /* Exits with a message if `result` is an error. */
 static long Require(long result, const char* path) {
   if (result >= 0) return result;
-  const char digits[] = {(char)('0' - result / 100), (char)('0' - result / 10 % 10), (char)('0' - result % 10), 0};
+  const char digits[] = {(char)('0' - result / 100), (char)('0' - result / 10 % 10),
+                         (char)('0' - result % 10), 0};
   PrintText("cannot install ");
   PrintText(path);
   PrintText(": errno ");

@@ -106,8 +106,9 @@ def compile_installer(root: Path, target: Path) -> None:
     paths = sorted(root.rglob("*"))
     directories = [quote("/target", path) for path in paths if path.is_dir()]
     files = [quote(prefix, path) for path in paths if path.is_file() for prefix in ("/plugin", "/target")]
-    text = f"#define DIRECTORIES {','.join(directories)}\n#define FILES {','.join(files)}\n"
-    text += Path(__file__).with_name("plugin_installer.c").read_text()
+    text = Path(__file__).with_name("plugin_installer.c").read_text()
+    for name, items in {"kDirectories": directories, "kFiles": files}.items():
+        text += f"const char* const {name}[] = {{{', '.join(items)}, 0}};\n"
     elf.run("cc", *INSTALLER_FLAGS, "-xc", "-", "-o", target, input=text)
 
 
