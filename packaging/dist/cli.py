@@ -12,9 +12,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
-import build
 import plugin_package
 from spec import Refused, Spec
+
+import build
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 

@@ -18,7 +18,6 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-import build
 import crates
 import elf
 import formats
@@ -33,13 +32,26 @@ import tree
 from outputs import Outputs
 from spec import Refused
 
+import build
+
 Manifest = dict[str, Any]
 
-INSTALLER_FLAGS = ["-O1", "-ffreestanding", "-fno-stack-protector", "-fno-pie", "-no-pie", "-nostdlib", "-static"]
+INSTALLER_FLAGS = [
+    "-O1",
+    "-ffreestanding",
+    "-fno-stack-protector",
+    "-fno-pie",
+    "-no-pie",
+    "-nostdlib",
+    "-static",
+]
 INSTALLER_FLAGS += ["-s", "-Wl,--entry=InstallPackage,-z,noexecstack"]
 # The ID names files and an image, and the version is a part of file names and of the image's tag.
 NAME_RULES = {
-    "id": (r"(?=.{1,64}$)[a-z0-9]+(([._]|-+)[a-z0-9]+)*", "up to 64 lowercase letters and digits, with '-', '.' or '_' between them"),
+    "id": (
+        r"(?=.{1,64}$)[a-z0-9]+(([._]|-+)[a-z0-9]+)*",
+        "up to 64 lowercase letters and digits, with '-', '.' or '_' between them",
+    ),
     "version": (r"[A-Za-z0-9][A-Za-z0-9._+~-]{0,63}", "up to 64 letters, digits, '.', '_', '+', '~' and '-'"),
 }
 
@@ -49,9 +61,13 @@ def find_library(given: Path, folder: Path) -> Path:
     if given.is_file():
         return given.absolute()
     if not given.is_dir():
-        raise Refused("no such library or directory: give a plugin's library, or the directory of its sources")
+        raise Refused(
+            "no such library or directory: give a plugin's library, or the directory of its sources"
+        )
     if not sources.is_project(given):
-        raise Refused("the directory has neither a CMakeLists.txt nor a Cargo.toml: give the plugin's directory")
+        raise Refused(
+            "the directory has neither a CMakeLists.txt nor a Cargo.toml: give the plugin's directory"
+        )
     built = sources.build_libraries("the plugin", given.resolve(), given.resolve(), folder)
     if len(built) > 1:
         raise Refused(
@@ -136,11 +152,15 @@ def report(about: dict[str, str], libraries: stock_image.Libraries) -> None:
     build.report("Not verified", skipped)
     if libraries.bundled:
         build.report("Contains", libraries.bundled)
-    build.report("Outside the image, the machine needs", [f"glibc {about['glibc']} or newer", *libraries.provided])
+    build.report(
+        "Outside the image, the machine needs", [f"glibc {about['glibc']} or newer", *libraries.provided]
+    )
 
 
 def package(given: Path, output: Path, options: list[str]) -> Outputs:
-    if missing := [name for tool, name in {"strip": "binutils", "cc": "gcc"}.items() if not shutil.which(tool)]:
+    if missing := [
+        name for tool, name in {"strip": "binutils", "cc": "gcc"}.items() if not shutil.which(tool)
+    ]:
         raise Refused(f"packaging needs the Debian package {' and '.join(missing)}: install it")
     time = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
     with tempfile.TemporaryDirectory() as builds:

@@ -258,7 +258,9 @@ def build_libraries(
         "CMAKE_BUILD_TYPE": "RelWithDebInfo",
         "CMAKE_BUILD_PARALLEL_LEVEL": str(len(os.sched_getaffinity(0))),
     }
-    environment = defaults | {key: value for key, value in os.environ.items() if not key.endswith("CTL_WRITE_OUT")}
+    environment = defaults | {
+        key: value for key, value in os.environ.items() if not key.endswith("CTL_WRITE_OUT")
+    }
     renames = {source: "source", results: "build"}
     for name in ("CFLAGS", "CXXFLAGS"):
         flags = [f'"-ffile-prefix-map={old}={new}"' for old, new in renames.items()]

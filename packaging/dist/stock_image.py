@@ -54,7 +54,9 @@ def check_architecture(file: Path) -> None:
     with file.open("rb") as opened:
         header = opened.read(20)
     if not header.startswith(b"\x7fELF"):
-        raise Refused("this is not a shared library: give a plugin's library, or the directory of its sources")
+        raise Refused(
+            "this is not a shared library: give a plugin's library, or the directory of its sources"
+        )
     is_64_bit_little_endian = header[4:6] == b"\2\1"
     machine = MACHINES.get(int.from_bytes(header[18:20], "little")) if is_64_bit_little_endian else None
     if machine is None:
@@ -103,7 +105,9 @@ def sort_libraries(plugin: Path) -> Libraries:
                 raise Refused(
                     f"{file.name} needs {name} by its path: link that library with -Wl,-soname,NAME, and relink"
                 )
-            if name not in found:  # It is a part of glibc, or another name of a library that is already loaded.
+            if (
+                name not in found
+            ):  # It is a part of glibc, or another name of a library that is already loaded.
                 if not is_in_image(name):
                     raise Refused(f"{file.name} needs {name}, which the stock image lacks: relink without it")
             elif is_in_image(name):

@@ -435,7 +435,11 @@ def test_etcd_alone_adopts_the_data_of_a_real_etcd(system, tmp_path):
         ('"tar.xz", "tar.gz"', '"tar.xz", "complete.tar.gz"', "work only together"),
         ('"portable"', '"static"', "work only together"),
         ('"etcdutl"', '"keyway-plugin-test"', "keyway-plugin-test is not portable"),
-        ("[checks]", '[[plugin]]\nid = "mine"\nfile = "mine.so"\n[checks]', "cannot contain third-party plugins"),
+        (
+            "[checks]",
+            '[[plugin]]\nid = "mine"\nfile = "mine.so"\n[checks]',
+            "cannot contain third-party plugins",
+        ),
     ],
 )
 def test_an_impossible_archive_is_refused(tmp_path, old, new, error):

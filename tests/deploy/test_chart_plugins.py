@@ -62,7 +62,9 @@ def test_each_package_is_copied_verified_and_mounted_where_the_configuration_nam
     rendered, pod = read_config(objects), read_pod(objects)
     sections = [rendered["storage"], rendered["storage"]["wrapper"], rendered["admission"][0]]
     member, containers = pod["containers"][0], pod["initContainers"]
-    for name, section, install, verify in zip(names, sections, containers[::2], containers[1::2], strict=True):
+    for name, section, install, verify in zip(
+        names, sections, containers[::2], containers[1::2], strict=True
+    ):
         (mount,) = verify["volumeMounts"]
         assert section["plugin"] == f"{mount['mountPath']}/lib/{name}.so"
         assert mount["readOnly"] and mount in member["volumeMounts"]
@@ -92,9 +94,14 @@ def test_a_sidecar_outlives_the_member_where_kubernetes_supports_that(render: Re
     old = read_pod(render(tls=NO_TLS, sidecars=[SIDECAR], initContainers=[first], kubernetes="1.28.9"))
 
     sidecar = SIDECAR | {"securityContext": new["containers"][0]["securityContext"]}
-    assert (new["initContainers"], new["containers"][1:]) == ([first, sidecar | {"restartPolicy": "Always"}], [])
+    assert (new["initContainers"], new["containers"][1:]) == (
+        [first, sidecar | {"restartPolicy": "Always"}],
+        [],
+    )
     assert (old["initContainers"], old["containers"][1:]) == ([first], [sidecar])
-    assert "initContainers" not in read_pod(render(tls=NO_TLS, plugins=None, sidecars=None, initContainers=None))
+    assert "initContainers" not in read_pod(
+        render(tls=NO_TLS, plugins=None, sidecars=None, initContainers=None)
+    )
 
 
 @pytest.mark.parametrize(
@@ -104,7 +111,10 @@ def test_a_sidecar_outlives_the_member_where_kubernetes_supports_that(render: Re
         ([describe_package("mine", sha256="")], "plugins/0/sha256"),
         ([describe_package("../mine")], "plugins/0/id"),
         ([describe_package("mine")] * 2, "lists mine twice"),
-        ([describe_package("mine"), describe_package("other")], "lists other, but the members would not load it"),
+        (
+            [describe_package("mine"), describe_package("other")],
+            "lists other, but the members would not load it",
+        ),
     ],
 )
 def test_wrong_plugins_are_refused(render: Render, plugins: list[Any], reason: str) -> None:
@@ -126,6 +136,10 @@ def test_dist_build_knows_what_the_chart_needs(render: Render, monkeypatch: pyte
 
     assert list_plugins(default) == set(needs.PLUGINS)
     assert list_plugins(optional) - list_plugins(default) == set(needs.OPTIONAL_PLUGINS)
-    pods = [one["spec"]["template"]["spec"] for (kind, _), one in default.items() if kind in ("Job", "StatefulSet")]
+    pods = [
+        one["spec"]["template"]["spec"]
+        for (kind, _), one in default.items()
+        if kind in ("Job", "StatefulSet")
+    ]
     assert {pod["containers"][0]["command"][0] for pod in pods} == set(needs.PROGRAMS)
     assert {*needs.PLUGINS, *needs.OPTIONAL_PLUGINS} <= set(bases.read_all()["image"].plugins)

@@ -396,20 +396,29 @@ def install_with_plugins(kubernetes, folder):
     values["plugins"].append(import_package(kubernetes, folder, "storage", "my-store", "0.1.0"))
     values["config"] |= QUICK_VALUES["config"] | {"storage": {"plugin": "my-store"}}
     values["image"] = QUICK_VALUES["image"] | {"tag": "0"}  # This is the image's version.
-    stock = {"image": IMAGE, "imagePullPolicy": "Never", "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}]}
+    stock = {
+        "image": IMAGE,
+        "imagePullPolicy": "Never",
+        "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],
+    }
     values["initContainers"] = [stock | {"name": "first", "args": ["keywayctl", "version"]}]
     values["sidecars"] = [stock | {"name": "beside", "args": ["keywayctl", "test-server", "--port=12379"]}]
     release = Release(kubernetes, "plugins", "keyway", **values)
     (folder / "values.yaml").write_text(yaml.safe_dump(release.values))
     (folder / "packaging").symlink_to(paths.ROOT / "packaging")
-    in_namespace = ['kubectl() { command kubectl --namespace=plugins "$@"; }', "export HELM_NAMESPACE=plugins"]
+    in_namespace = [
+        'kubectl() { command kubectl --namespace=plugins "$@"; }',
+        "export HELM_NAMESPACE=plugins",
+    ]
     assert ", my-auth, 0.1.0, " in follow(kubernetes, folder, *in_namespace, *commands)
     return release
 
 
 def check_plugin_versions(release, version):
     for number in range(3):
-        listing = release.kubernetes.execute("plugins", f"keyway-{number}", "keywayctl", "plugin", "list", "--running")
+        listing = release.kubernetes.execute(
+            "plugins", f"keyway-{number}", "keywayctl", "plugin", "list", "--running"
+        )
         assert re.findall(r", (my-\w+), ([\d.]+),", listing) == [("my-auth", version), ("my-store", version)]
 
 
@@ -417,7 +426,9 @@ def refuse_another_build(release, plugins):
     """The values have the new image with the old hash. The first updated pod must not start, and the others stay."""
     kubernetes, old_pods, good = release.kubernetes, release.pod_ids(), release.values["plugins"]
     release.apply(plugins=[plugins[0] | {"sha256": good[0]["sha256"]}, good[1]])
-    kubernetes.wait("the hash is refused", lambda: "from another build" in kubernetes.read_log("plugins", "keyway-2"))
+    kubernetes.wait(
+        "the hash is refused", lambda: "from another build" in kubernetes.read_log("plugins", "keyway-2")
+    )
     assert "waiting" in release.pods()["keyway-2"]["status"]["containerStatuses"][0]["state"]
     assert [name for name, uid in release.pod_ids().items() if uid != old_pods[name]] == ["keyway-2"]
 
@@ -427,16 +438,26 @@ def test_the_stock_image_runs_packaged_plugins_through_an_upgrade_and_a_rollback
     release = install_with_plugins(kubernetes, tmp_path)
     release.wait_for_voters(3)
     check_plugin_versions(release, "0.1.0")
-    (sidecar,) = [one for one in release.pods()["keyway-0"]["status"]["initContainerStatuses"] if one["name"] == "beside"]
+    (sidecar,) = [
+        one
+        for one in release.pods()["keyway-0"]["status"]["initContainerStatuses"]
+        if one["name"] == "beside"
+    ]
     assert "running" in sidecar["state"]
-    newer = [import_package(kubernetes, tmp_path, *one, "0.2.0") for one in (("auth", "my-auth"), ("storage", "my-store"))]
+    newer = [
+        import_package(kubernetes, tmp_path, *one, "0.2.0")
+        for one in (("auth", "my-auth"), ("storage", "my-store"))
+    ]
     secrets, token = release.secrets(), (tmp_path / "tokens").read_text().split()[0]
     ca, password = secrets["keyway-server-tls"]["ca.crt"], secrets["keyway-root"]["root-password"]
     with pytest.raises(ValueError, match="invalid auth token"):
         release.ctl("--auth-jwt-token=wrong", "put", "key", "value")
 
     with TokenWriter(kubernetes, release.host, ca, password, token) as writer:
-        for version, change in [("0.2.0", lambda: release.apply(plugins=newer)), ("0.1.0", lambda: release.helm("rollback"))]:
+        for version, change in [
+            ("0.2.0", lambda: release.apply(plugins=newer)),
+            ("0.1.0", lambda: release.helm("rollback")),
+        ]:
             writer.wait_for_progress()
             old_pods = release.pod_ids()
             change()
@@ -459,7 +480,9 @@ def test_the_image_runs_a_mounted_package(kubernetes, tmp_path):
     follow(kubernetes, tmp_path, *read_commands(f"{page}#Package the plugin"))
     follow(kubernetes, tmp_path, "mkdir opt config", "tar xzf dist/*.tar.gz -C opt", "cp tokens config")
     sections = read_blocks(f"{page}#Install it beside the packages or an archive", "toml")[0]
-    (tmp_path / "config/keyway.toml").write_text((paths.ROOT / "packaging/keyway.toml").read_text() + sections)
+    (tmp_path / "config/keyway.toml").write_text(
+        (paths.ROOT / "packaging/keyway.toml").read_text() + sections
+    )
     places = {"/opt/keyway": "opt", "$PWD/config": "config"}
     (command,) = read_commands(f"{page}#Run it in the image")
     mounts, volumes = [], []
@@ -471,7 +494,9 @@ def test_the_image_runs_a_mounted_package(kubernetes, tmp_path):
     start_pod(kubernetes, "mounted", "keyway", {"volumeMounts": mounts}, volumes=volumes)
 
     listing = ["keywayctl", "plugin", "list", "--running"]
-    assert "my-auth" in kubernetes.wait("the node serves", lambda: kubernetes.execute("mounted", "keyway", *listing))
+    assert "my-auth" in kubernetes.wait(
+        "the node serves", lambda: kubernetes.execute("mounted", "keyway", *listing)
+    )
     delete_pods(kubernetes, "mounted")
 
 

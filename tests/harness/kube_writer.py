@@ -106,7 +106,9 @@ class TokenWriter(Writer):
             # The certificates name no address of a pod.
             flags = [f"--endpoints={endpoints}", "--insecure-skip-tls-verify", "--command-timeout=60s"]
             try:
-                self.kubernetes.run(paths.KEYWAYCTL, *flags, f"--auth-jwt-token={self.bearer_token}", "put", key, key)
+                self.kubernetes.run(
+                    paths.KEYWAYCTL, *flags, f"--auth-jwt-token={self.bearer_token}", "put", key, key
+                )
                 self.acknowledged.append(key)
             except (ValueError, subprocess.TimeoutExpired) as error:
                 self.failures.append(str(error))

@@ -25,7 +25,9 @@ def compile_template(folder: Path, kind: str, name: str, *flags: str, **changes:
     (folder / f"{name}.c").write_text(source)
     command = ["gcc", "-g", "-shared", "-fPIC", "-fvisibility=hidden", f"{name}.c", "-o", f"{name}.so"]
     command += [f"-I{paths.ROOT}/sdk/include", f"-I{paths.ROOT}/sdk/cpp", "-Wl,--build-id,--no-as-needed"]
-    subprocess.run([*command, f"-Wl,--version-script={paths.ROOT}/cmake/plugin.version", *flags], cwd=folder, check=True)
+    subprocess.run(
+        [*command, f"-Wl,--version-script={paths.ROOT}/cmake/plugin.version", *flags], cwd=folder, check=True
+    )
     return folder / f"{name}.so"
 
 

@@ -45,7 +45,9 @@ def test_plugins_are_added_replaced_and_removed(tmp_path: Path) -> None:
 
 def test_the_base_supplies_only_what_the_user_does_not(tmp_path: Path) -> None:
     spec = read_spec(tmp_path, 'base = "image"')
-    assert spec.path(spec.dist.config) == paths.ROOT / "packaging/keyway.toml" and "etcd" in spec.dist.programs
+    assert (
+        spec.path(spec.dist.config) == paths.ROOT / "packaging/keyway.toml" and "etcd" in spec.dist.programs
+    )
 
     (tmp_path / "keyway.toml").touch()
     spec = read_spec(tmp_path, 'base = "image"\nprograms = ["keywayd"]\nlibraries = ["libz.so.1"]')
@@ -82,7 +84,10 @@ def test_a_wrong_base_is_refused(tmp_path: Path, text: str, reason: str) -> None
         ('base = "image"\nformats = ["oci"]', ""),
         ('base = "standard"', ""),
         ('base = "standard"\nformats = ["oci"]', "the image lacks storage-rocksdb, .*"),
-        ('base = "image"\nremove = ["auth-mtls"]\nprograms = ["keywayd"]', ".* needs keywayctl, auth-mtls with .*"),
+        (
+            'base = "image"\nremove = ["auth-mtls"]\nprograms = ["keywayd"]',
+            ".* needs keywayctl, auth-mtls with .*",
+        ),
     ],
 )
 def test_a_missing_need_of_the_chart_is_named(tmp_path: Path, text: str, warning: str) -> None:
@@ -114,7 +119,9 @@ def check_description_of_stock_image(image: Path) -> None:
     """`plugin package` trusts stock_image.toml. The plugin of the example adds no library to the stock image."""
     stock = importlib.import_module("stock_image")
     files = [file for file in image.rglob("*.so*") if file.is_file() and file.parent.name != "plugins"]
-    assert {file.name for file in files if not file.name.startswith("ld-linux")} == set(stock.DESCRIPTION["libraries"])
+    assert {file.name for file in files if not file.name.startswith("ld-linux")} == set(
+        stock.DESCRIPTION["libraries"]
+    )
     listings = (stock.read_elf(file, "--version-info") for file in files)
     defined = {name for text in listings for name in re.findall(r"Index: .* Name: (\S+)", text)}
     assert set(stock.DESCRIPTION["versions"]) <= defined
@@ -125,7 +132,9 @@ def check_description_of_stock_image(image: Path) -> None:
 def test_a_repeated_build_is_unchanged_unless_a_result_is_missing(tmp_path: Path) -> None:
     plugins = '[[plugin]]\nid = "storage-lmdb"\n[[plugin]]\nid = "log-segmented"\n'
     read_spec(tmp_path, f'programs = ["keywayd"]\n[checks]\nconformance = "off"\nsmoke = false\n{plugins}')
-    (tmp_path / "keyway.toml").write_text('node.name = "a"\ncluster.members.a = "http://127.0.0.1:2380"\ncheck.level = "off"')
+    (tmp_path / "keyway.toml").write_text(
+        'node.name = "a"\ncluster.members.a = "http://127.0.0.1:2380"\ncheck.level = "off"'
+    )
 
     def build() -> str:
         command = [paths.KEYWAYCTL, "dist", "build", "dist.toml", "-w", "json"]

@@ -31,7 +31,9 @@ CALLS_HELPER = {
 }
 
 
-def compile_library(folder: Path, name: str, *flags: str, source: str = "int helper(void) { return 1; }") -> str:
+def compile_library(
+    folder: Path, name: str, *flags: str, source: str = "int helper(void) { return 1; }"
+) -> str:
     folder.mkdir(exist_ok=True)
     command = ["gcc", "-shared", "-fPIC", "-xc", "-", "-xnone", "-o", name, f"-Wl,-soname,{name}", *flags]
     subprocess.run(command, input=source, text=True, cwd=folder, check=True)
@@ -53,7 +55,9 @@ def unpack_archive(result: dict[str, Any], folder: Path) -> Path:
 
 def test_a_project_is_created_and_packaged_and_a_repeat_changes_nothing(tmp_path: Path) -> None:
     def call(*words: str) -> Any:
-        done = subprocess.run([paths.KEYWAYCTL, *words, "-w", "json"], cwd=tmp_path, stdout=subprocess.PIPE, check=False)
+        done = subprocess.run(
+            [paths.KEYWAYCTL, *words, "-w", "json"], cwd=tmp_path, stdout=subprocess.PIPE, check=False
+        )
         return json.loads(done.stdout)
 
     new, pack = ("plugin", "new", "metrics", "mine", "--lang=c"), ("plugin", "package", "mine")
@@ -61,7 +65,10 @@ def test_a_project_is_created_and_packaged_and_a_repeat_changes_nothing(tmp_path
 
     assert (created["result"], packaged["result"]) == ("changed", "changed")
     assert packaged["files"][1] == "dist/mine-0.1.0-image.tar" and packaged["abi"] == "1.0"
-    assert (call(*new), call(*pack)) == (created | {"result": "unchanged"}, packaged | {"result": "unchanged"})
+    assert (call(*new), call(*pack)) == (
+        created | {"result": "unchanged"},
+        packaged | {"result": "unchanged"},
+    )
     source = tmp_path / "mine/mine.c"
     source.write_text(edited := source.read_text().replace('"alpha"', '"beta"'))
     assert "mine/mine.c is missing or differs" in call(*new)["error"] and source.read_text() == edited
@@ -125,7 +132,10 @@ def test_the_image_installs_the_files_of_the_archive(tmp_path: Path) -> None:
 
     assert run(tmp_path, "diff", "--recursive", image / "target", unpack_archive(result, tmp_path)) == (0, "")
     assert settings["names"] == ["my.plugin:1.2.0_build"]
-    assert [settings["Labels"][f"io.keyway.plugin.{key}"] for key in ("sha256", "abi")] == [result["sha256"], "1.0"]
+    assert [settings["Labels"][f"io.keyway.plugin.{key}"] for key in ("sha256", "abi")] == [
+        result["sha256"],
+        "1.0",
+    ]
 
 
 def compile_and_patch(folder: Path, pattern: bytes, replacement: bytes) -> Path:
