@@ -211,10 +211,13 @@ def test_a_lock_of_another_history_returns_and_new_claims_wait(make_cluster, lab
     held = claim_lock(source, b"held", 600)
     node = make_cluster(1).one
     node.client.put(b"early", b"a client has reconnected")
-    restore_online(node, save(source, tmp_path / "good.db"))
+    source.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=9000))  # It has no keys, so it does not return.
+    assert "Longest lease TTL: 600 s" in restore_online(node, save(source, tmp_path / "good.db"))
     assert set(read_keys(node)) == {b"held/%x" % held} and renew_lease(node, held) == 0
     with pytest.raises(grpc.RpcError, match="(?i)deadline"):
         claim_lock(node, b"taken after the backup", 600, timeout=0.5)
+    run_ctl(node, "lease", "revoke", f"{held:x}")
+    assert b"held/%x" % held not in read_keys(node)
 
 
 def test_an_abort_ends_the_sessions_of_those_who_waited_for_a_lock(make_cluster, tmp_path):

@@ -69,6 +69,25 @@ def source(make_cluster: Factory) -> Any:
     return make_cluster(1, tls="0", encryption="0").one
 
 
+@pytest.mark.slow
+def test_a_restore_prints_the_longest_ttl_of_its_own_leases(
+    source: Any, make_target: Factory, tmp_path: pathlib.Path
+) -> None:
+    source.client.put(b"/pods/a", b"v")
+    assert "TTL" not in restore(make_target(name="plain").one, save(source, tmp_path / "plain.db"))
+    for ttl_s, key in ((300, b"/pods/lock"), (200, b"/pods/other"), (900, b"/nodes/lock")):
+        lease = source.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=ttl_s)).ID
+        source.client.KV.Put(rpc.PutRequest(key=key, lease=lease))
+    file = save(source, tmp_path / "leased.db")
+
+    assert preview(file, STOPPED)["longest_lease_ttl_s"] == 300
+    output = restore(make_target(name="part").one, file, COPY, STOPPED)
+    assert re.search(r"Longest lease TTL: 300 s.* the lock of a stopped owner.*\n.*lease revoke", output)
+    whole = make_target(name="whole").one
+    for flags in (["--dry-run"], []):
+        assert re.search(r"Longest lease TTL: 900 s.* cannot be renewed", restore(whole, file, *flags))
+
+
 def test_three_members_get_the_closed_prefix_from_an_increment_without_a_new_revision(
     source: Any, make_target: Factory, tmp_path: pathlib.Path
 ) -> None:

@@ -3,6 +3,8 @@
 
 #include <algorithm>
 #include <array>
+#include <format>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -22,6 +24,32 @@ std::vector<protocol::Lease> ReadBackupLeases(const BackupState& state) {
       leases.push_back({fields[1], fields[2], std::min(fields[2], fields[3])});
   });
   return leases;
+}
+
+std::vector<protocol::Lease> ListRestoredLeases(const BackupState& state, const PrefixCopy* maybe_copy) {
+  std::set<uint64_t> missing;  // At its end, a file has the leases of all its keys.
+  if (maybe_copy != nullptr) {
+    missing = maybe_copy->leases;
+  } else if (state.revision() != state.last_file().summary().end()) {
+    missing = state.GetKeys().ListLeases();
+  }
+  std::vector<protocol::Lease> leases;
+  for (const protocol::Lease& lease : ReadBackupLeases(state)) {
+    if (maybe_copy != nullptr && !maybe_copy->leases.contains(lease.id)) continue;
+    leases.push_back(lease);
+    missing.erase(lease.id);
+  }
+  for (const uint64_t id : missing) leases.push_back({id, kEndedLeaseTtlS, 0});
+  return leases;
+}
+
+std::string DescribeRestoredLeases(uint64_t longest_ttl_s, bool can_be_renewed) {
+  return std::format(
+      "Longest lease TTL: {} s. The restored leases start their TTLs again{} can block other clients for "
+      "that long.\n"
+      "To release a lock sooner, make sure that its owner has stopped, and run `keywayctl lease revoke ID`.",
+      longest_ttl_s,
+      can_be_renewed ? ", so the lock of a stopped owner" : " and cannot be renewed, so a restored lock");
 }
 
 restore::Target ReadUsersAndRules(const BackupState& state) {

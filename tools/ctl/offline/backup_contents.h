@@ -4,9 +4,11 @@
 #pragma once
 
 #include <cstdint>
+#include <string>
 #include <vector>
 
 #include "backup/read/backup_state.h"
+#include "backup/read/prefix_copy.h"
 #include "host/common/protocol.h"
 #include "keyway/restore.h"
 
@@ -19,5 +21,10 @@ inline constexpr uint64_t kEndedLeaseTtlS = 60;
 // These leave out the state of a migration.
 std::vector<protocol::Lease> ReadBackupLeases(const BackupState& state);
 restore::Target ReadUsersAndRules(const BackupState& state);
+
+// Returns the leases that an offline restore creates.
+std::vector<protocol::Lease> ListRestoredLeases(const BackupState& state, const PrefixCopy* maybe_copy);
+// Returns the lines that tell how long the restored leases can hold locks.
+std::string DescribeRestoredLeases(uint64_t longest_ttl_s, bool can_be_renewed);
 
 }  // namespace keyway::ctl

@@ -40,21 +40,6 @@ protocol::Head MakeHead(const BackupState& state, const RestoreFlags& flags, boo
   return head;
 }
 
-void SendLeases(BackupState* state, const PrefixCopy* maybe_copy, protocol::Channel* channel) {
-  std::set<uint64_t> missing;  // At its end, a file has the leases of all its keys.
-  if (maybe_copy != nullptr) {
-    missing = maybe_copy->leases;
-  } else if (state->revision() != state->last_file().summary().end()) {
-    missing = state->GetKeys().ListLeases();
-  }
-  for (const protocol::Lease& lease : ReadBackupLeases(*state)) {
-    if (maybe_copy != nullptr && !maybe_copy->leases.contains(lease.id)) continue;
-    channel->Send(lease);
-    missing.erase(lease.id);
-  }
-  for (const uint64_t id : missing) channel->Send(protocol::Lease{id, kEndedLeaseTtlS, 0});
-}
-
 void SendUsers(const BackupState& state, protocol::Channel* channel) {
   const restore::Target target = ReadUsersAndRules(state);
   for (const restore::User& user : target.users)
@@ -74,7 +59,7 @@ absl::Status SendBackup(BackupState* state, RestoreRecords* records, const Resto
   channel->Send(MakeHead(*state, flags, maybe_copy != nullptr));
   if (maybe_copy != nullptr)
     channel->Send(protocol::Origin{{maybe_copy->source_ids.begin(), maybe_copy->source_ids.end()}});
-  SendLeases(state, maybe_copy, channel);
+  for (const protocol::Lease& lease : ListRestoredLeases(*state, maybe_copy)) channel->Send(lease);
   SendUsers(*state, channel);
   if (flags.marks_as_copy) channel->Send(protocol::Role{.name = std::string(migration::kCopyRole)});
   VisitRestoredRules(*state, maybe_copy,

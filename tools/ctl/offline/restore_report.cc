@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "offline/restore_report.h"
 
+#include <algorithm>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "backup/read/point_in_time.h"
 #include "cli/etcd_names.h"
+#include "offline/backup_contents.h"
 #include "output/json.h"
 #include "output/output.h"
 #include "output/quoting.h"
@@ -39,6 +41,14 @@ size_t CountBucketItems(const BackupState& state, std::string_view bucket) {
   size_t items = 0;
   state.Visit(bucket, [&items](std::string_view, std::string_view) { ++items; });
   return items;
+}
+
+// Returns 0 if no lease is restored.
+uint64_t FindLongestLeaseTtl(const BackupState& state, const PrefixCopy* maybe_copy) {
+  uint64_t longest_s = 0;
+  for (const protocol::Lease& lease : ListRestoredLeases(state, maybe_copy))
+    longest_s = std::max(longest_s, lease.ttl_s);
+  return longest_s;
 }
 
 bool HasAuthentication(const BackupState& state) {
@@ -109,11 +119,13 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
                    const FoundBackup& found, const protocol::Restored& restored) {
   const int64_t revision = found.state->revision();
   const std::string cluster = HexId(restored.cluster_id);
+  const uint64_t ttl_s = FindLongestLeaseTtl(*found.state, maybe_copy);
   if (context.flags.is_json()) {
     Json json = {{"revision", revision + flags.bump},
                  {"sourceRevision", revision},
                  {"clusterId", cluster},
                  {"voters", restored.voters}};
+    json["longest_lease_ttl_s"] = ttl_s;
     AddRestoreSource(found, &json);
     AddPrefixCopy(maybe_copy, *found.state, &json);
     return PrintJson(json);
@@ -133,6 +145,7 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
   if (maybe_copy != nullptr) same += " and the same prefixes";
   text += "." + DescribeRestoreSource(found);
   if (maybe_copy != nullptr) text += DescribePrefixCopy(*maybe_copy, *found.state);
+  if (ttl_s != 0) text += "\n" + DescribeRestoredLeases(ttl_s, !flags.ends_sessions);
   text +=
       "\nCluster ID: " + cluster + "\nVoters: " + voters + "\nRestore " + same +
       " on every voter before you start any of them, and check that all print this cluster ID. Set [cluster] "
@@ -157,6 +170,7 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
   BackupState& state = *found->state;
   const auto count = [&state](std::string_view bucket) { return CountBucketItems(state, bucket); };
   const bool has_auth = HasAuthentication(state);
+  const uint64_t ttl_s = FindLongestLeaseTtl(state, maybe_copy);
   if (context.flags.is_json()) {
     // Scripts read from this how far a backup reaches, so it includes only a bump that a flag has asked for.
     Json json = {{"dryRun", true},
@@ -165,6 +179,7 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
                  {"leases", count("lease")},
                  {"users", count("authUsers")},
                  {"authEnabled", has_auth}};
+    json["longest_lease_ttl_s"] = ttl_s;
     AddRestoreSource(*found, &json);
     AddPrefixCopy(maybe_copy, state, &json);
     return PrintJson(json);
@@ -182,6 +197,7 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
             ", leases: " + std::to_string(count("lease")) + ", users: " + std::to_string(count("authUsers")) +
             ", authentication: " + (has_auth ? "on" : "off");
   }
+  if (ttl_s != 0) text += "\n" + DescribeRestoredLeases(ttl_s, !flags.ends_sessions);
   PrintLine(text + "\nThis was a dry run. Nothing was written.");
 }
 

@@ -17,6 +17,7 @@
 #include "cluster/cluster_version.h"
 #include "commands.h"
 #include "keyway/features.h"
+#include "offline/backup_contents.h"
 #include "offline/master_keys.h"
 #include "output/quoting.h"
 #include "restore/preflight.h"
@@ -171,6 +172,8 @@ class Restorer {
       Say(CountKeys(count) +
           " with a live lease will stay until that lease expires, because a client may rely on it, as on a "
           "lock.");
+    if (plan_.longest_lease_ttl_s() != 0)
+      Say(DescribeRestoredLeases(plan_.longest_lease_ttl_s(), /*can_be_renewed=*/false));
     if (keeps_auth)
       Say("Authentication stays enabled, although the backup has none. `keywayctl auth disable` changes "
           "that.");
@@ -264,6 +267,7 @@ class Restorer {
                {"written", FormatCountsJson(run_.written())},
                {"unchanged", plan_.compared().unchanged_keys},
                {"live_leases", plan_.compared().changes.counts()[KeyChange::kLeased]},
+               {"longest_lease_ttl_s", plan_.longest_lease_ttl_s()},
                {"other_changes", differences_.size()},
                {"undo", undo_command_}});
     return {};

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "restore/restore_plan.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "output/quoting.h"
@@ -36,7 +37,13 @@ Fault RestorePlan::Compare(const RestoreStatus& status) {
     if (!keys.ReadNext(out)) out->Clear();
     return Fault{keys.error().empty() ? kOk : kError, keys.error()};
   };
-  return PlanRewind(client_, scope_, read, &compared_);
+  if (Fault fault = PlanRewind(client_, scope_, read, &compared_); fault.code != kOk) return fault;
+  longest_lease_ttl_s_ = 0;
+  return compared_.changes.ForEach([this](const KeyChange& change) {
+    const int64_t ttl_s = change.head.lease == 0 ? 0 : source_->FindLeaseTtl(change.head.lease);
+    longest_lease_ttl_s_ = std::max(longest_lease_ttl_s_, static_cast<uint64_t>(ttl_s));
+    return Fault{};
+  });
 }
 
 Fault RestorePlan::CatchUp(const RestoreStatus& status) {

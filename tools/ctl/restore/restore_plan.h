@@ -28,6 +28,8 @@ class RestorePlan {
 
   // The result of the last comparison.
   [[nodiscard]] const RewindPlan& compared() const { return compared_; }
+  // The longest TTL among the leases of the keys that the last comparison plans to write, or 0.
+  [[nodiscard]] uint64_t longest_lease_ttl_s() const { return longest_lease_ttl_s_; }
 
  private:
   Fault PlanLateChanges(RewindPlan* late);
@@ -37,6 +39,7 @@ class RestorePlan {
   BackupSource* const source_;
   RewindScope scope_;
   RewindPlan compared_;
+  uint64_t longest_lease_ttl_s_ = 0;
   int64_t compared_revision_ = 0;     // The revision before the comparison.
   std::optional<ChangeWatch> watch_;  // A closed cluster has none.
 };
