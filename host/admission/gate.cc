@@ -246,7 +246,10 @@ void Gate::RunLoop() {
 
 void Gate::WaitForWork(std::unique_lock<std::mutex>* lock) {
   Set(metrics_.waiting, static_cast<int64_t>(queues_.size()));
-  if (queues_.size() == 0) longest_delay_ns_.store(0);
+  if (queues_.size() == 0) {
+    longest_delay_ns_.store(0);
+    longest_temporary_delay_ns_.store(0);
+  }
   const uint64_t now_ns = clock_->MonoNs();
   uint64_t due_ns =
       queues_.size() == 0 ? now_ns + kWaitNsMax : std::min(queues_.next_due_ns(), next_sweep_ns_);
@@ -266,6 +269,11 @@ std::string Gate::FindRefusingRule() const {
 Gate::DelayCause Gate::FindDelayCause() const {
   const std::lock_guard lock(mutex_);
   return delay_cause_;
+}
+
+std::string Gate::FindTemporaryDelayRule() const {
+  const std::lock_guard lock(mutex_);
+  return temporary_delay_rule_;
 }
 
 void Gate::RefuseTimedOut(const Candidate& candidate, uint64_t now_ns) {
@@ -319,9 +327,10 @@ void Gate::EndAbandonedRequests() {
   if (now_ns < next_sweep_ns_) return;
   next_sweep_ns_ = now_ns + kSweepIntervalNs;
   const std::lock_guard lock(mutex_);
-  Candidate oldest = {.delayed_ns = now_ns};
+  Candidate oldest = {.delayed_ns = now_ns}, oldest_temporary = oldest;
   const std::vector<Candidate> abandoned = queues_.RemoveIf([&](const Candidate& candidate) {
-    if (candidate.delayed_ns < oldest.delayed_ns) oldest = candidate;
+    Candidate& known = temporary_queues_.contains(candidate.queue) ? oldest_temporary : oldest;
+    if (candidate.delayed_ns < known.delayed_ns) known = candidate;
     return IsAbandoned(candidate, now_ns);
   });
   for (const Candidate& candidate : abandoned) RefuseTimedOut(candidate, now_ns);
@@ -331,6 +340,9 @@ void Gate::EndAbandonedRequests() {
     delay_cause_ = {plugins_[oldest.plugin].id, rule == rule_names_.end() ? "" : rule->second};
   }
   longest_delay_ns_.store(delay_ns);
+  const uint64_t temporary_delay_ns = now_ns - oldest_temporary.delayed_ns;
+  if (temporary_delay_ns >= kNamedDelayNs) temporary_delay_rule_ = rule_names_.at(oldest_temporary.queue);
+  longest_temporary_delay_ns_.store(temporary_delay_ns);
 }
 
 void Gate::ResumeWatches(uint64_t until_ns) {
@@ -360,9 +372,12 @@ void Gate::PublishRules() {
   lock.unlock();
   std::vector<kw_rule> list;
   std::map<uint64_t, std::string> names;
+  std::set<uint64_t> temporary_queues;
   for (const auto& [name, value] : rules) {
     list.push_back({KW_RULE_LIMIT, 0, ToSlice(name), ToSlice(value)});
     names.emplace(limits::HashName(name), name);
+    if (limits::DecodeRule(name, value).value_or(limits::Rule()).expires_ms != 0)
+      temporary_queues.insert(limits::HashName(name));
   }
   bool is_enforced = false;
   for (const Plugin& plugin : plugins_) {
@@ -375,6 +390,7 @@ void Gate::PublishRules() {
   lock.lock();
   ++rules_version_;
   rule_names_.swap(names);
+  temporary_queues_.swap(temporary_queues);
   queues_.MakeSharedQueuesDue();
   lock.unlock();
   ResumeWatches(UINT64_MAX);

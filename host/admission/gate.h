@@ -67,10 +67,13 @@ class Gate {
   [[nodiscard]] uint64_t rules_version() const { return rules_version_.load(); }
   // [any] Returns the name of the limit that has refused a request last, or nothing.
   [[nodiscard]] std::string FindRefusingRule() const;
-  // [any] Returns the longest time for which a plugin has delayed a request that still waits.
+  // [any] These return the longest wait of a request that is still delayed. The second one covers the limits that
+  // expire, and the first one all other causes, so that a temporary limit cannot hide a forgotten one.
   [[nodiscard]] uint64_t longest_delay_ns() const { return longest_delay_ns_.load(); }
-  // [any] Returns the cause of the latest delay that was long enough to make a request slow.
+  [[nodiscard]] uint64_t longest_temporary_delay_ns() const { return longest_temporary_delay_ns_.load(); }
+  // [any] These return the cause of the latest such delay that was long enough to make a request slow.
   [[nodiscard]] DelayCause FindDelayCause() const;
+  [[nodiscard]] std::string FindTemporaryDelayRule() const;
   // [any]
   void SetAdministrators(Administrators administrators);
   // [core] Has the contract of Host::AdmitWatch(). A watch that replays no history must have a start_revision of 0.
@@ -131,7 +134,7 @@ class Gate {
   const Metrics metrics_;
   std::atomic<bool> has_rules_ = false;
   std::atomic<bool> enforces_rules_ = false;
-  std::atomic<uint64_t> rules_version_ = 0, longest_delay_ns_ = 0;
+  std::atomic<uint64_t> rules_version_ = 0, longest_delay_ns_ = 0, longest_temporary_delay_ns_ = 0;
   Ranking ranking_;             // [core]
   uint64_t next_sweep_ns_ = 0;  // Of the gate's thread.
   std::thread thread_;
@@ -144,8 +147,10 @@ class Gate {
   Administrators administrators_;
   Rules rules_;
   std::map<uint64_t, std::string> rule_names_;  // By the number of their queue.
+  std::set<uint64_t> temporary_queues_;         // The queues of the rules that expire.
   uint64_t refusing_queue_ = 0;
   DelayCause delay_cause_;
+  std::string temporary_delay_rule_;
   bool are_rules_new_ = true;
   bool is_stopped_ = false;
   uint64_t wake_ns_ = 0;  // When the sleeping thread wakes by itself. It is 0 while the thread runs.

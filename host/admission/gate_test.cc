@@ -10,6 +10,7 @@
 
 #include "host/admission/testing/gate_test_util.h"
 #include "keyway/request_arrival.h"
+#include "limits/rule.h"
 
 namespace keyway::admission {
 namespace {
@@ -30,7 +31,7 @@ struct FakeLimiter {
     }
     if (user == "slow" && query->waited_ns == 0) {
       verdict->delay_ns = self.delay_ns;
-      verdict->queue = 7;
+      verdict->queue = self.queue;
       verdict->queue_requests_max = 3;
     }
     return KW_OK;
@@ -48,7 +49,7 @@ struct FakeLimiter {
 
   uint32_t caps = 0;
   std::string refused_user = "mallory";
-  uint64_t delay_ns = kMillisecondNs;
+  uint64_t delay_ns = kMillisecondNs, queue = 7;
   std::atomic<int> admit_count = 0;
   std::atomic<uint64_t> waited_ns = 0;  // Of the latest query.
 };
@@ -143,6 +144,24 @@ TEST_F(GateTest, ADelayIsMeasuredAndCountsFromTheArrival) {
   ASSERT_TRUE(WaitUntil([&] { return submitted().size() == 2 && gate_->longest_delay_ns() == 0; }));
   EXPECT_EQ(TakeArrival(batch[0], 0), submitted_ns);
   EXPECT_EQ(TakeArrival(batch[1], 0), submitted_ns - 5);
+}
+
+TEST_F(GateTest, ATemporaryLimitDoesNotHideTheShorterDelayOfAnother) {
+  first_.delay_ns = 9000 * kMillisecondNs;
+  StartGate();
+  const uint64_t version = gate_->rules_version();
+  gate_->SetRules({{"user=a", "requests=1 expires_ms=99"}, {"user=b", "requests=1"}});
+  ASSERT_TRUE(WaitUntil([&] { return gate_->rules_version() != version; }));
+  for (const char* rule : {"user=a", "user=b"}) {
+    first_.queue = limits::HashName(rule);
+    Submit({MakePut("slow")});
+    clock_.Advance(1000 * kMillisecondNs);
+  }
+
+  ASSERT_TRUE(WaitUntil([&] { return gate_->longest_temporary_delay_ns() == 2000 * kMillisecondNs; }));
+  EXPECT_EQ(gate_->longest_delay_ns(), 1000 * kMillisecondNs);
+  EXPECT_EQ(gate_->FindTemporaryDelayRule(), "user=a");
+  EXPECT_EQ(gate_->FindDelayCause().rule, "user=b");
 }
 
 TEST_F(GateTest, AFullQueueRefusesTheNewestRequest) {

@@ -216,6 +216,7 @@ void NodeHost::RecordVitals() {
        .first_unsynced_index = durable_index < kernel_.raft().last_index() ? durable_index + 1 : 0,
        .is_store_stalled = kernel_.published().impairment == KW_IMPAIRED_APPLY_STALLED,
        .admission_delay_ns = deps_.gate->longest_delay_ns(),
+       .temporary_delay_ns = deps_.gate->longest_temporary_delay_ns(),
        .is_way_back_lost = IsWayBackLost(kernel_)});
 }
 
@@ -263,11 +264,14 @@ void NodeHost::OnRequestEnded(const kw_request& request, Outcome outcome, const 
     reporter_.OnRequestEnded(request, outcome, maybe_reply, *maybe_times, kernel_.now_ns());
   deps_.gate->RecordRequest(request, outcome, maybe_reply, kernel_.now_ns());
   const uint64_t now_ns = kernel_.now_ns();
-  const uint64_t took_ns =
-      maybe_times == nullptr ? 0 : now_ns - std::min(now_ns, maybe_times->at_ns[KW_AT_SUBMIT]);
+  const auto measure_since = [&](size_t phase) -> uint64_t {
+    return maybe_times == nullptr ? 0 : now_ns - std::min(now_ns, maybe_times->at_ns.at(phase));
+  };
+  const Vitals::Latency latency = {.total_ns = measure_since(KW_AT_SUBMIT),
+                                   .kernel_ns = measure_since(KW_AT_ADMIT)};
   // The memory guard refuses requests in the same way as a rate limit, and has a finding of its own.
   if (outcome.detail != KW_DETAIL_NOT_ADMITTED || !deps_.memory->is_short())
-    deps_.vitals->RecordRequest(request, outcome.code, outcome.detail, now_ns, took_ns);
+    deps_.vitals->RecordRequest(request, outcome.code, outcome.detail, now_ns, latency);
   // A closed prefix refuses a renewal by reporting the lease as expired.
   const bool is_renewal = request.kind == KW_REQ_LEASE_KEEP_ALIVE && outcome.ok();
   if ((outcome.detail == KW_DETAIL_PREFIX_CLOSED || is_renewal) && !kernel_.is_partial())

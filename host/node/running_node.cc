@@ -117,6 +117,8 @@ Vitals::Suspects RunningNode::ListSuspects(uint64_t now_ns) {
     suspects[has_rule ? "delaying_rule" : "delaying_plugin"] =
         std::move(has_rule ? delay.rule : delay.plugin);
   }
+  if (std::string rule = gate.FindTemporaryDelayRule(); !rule.empty())
+    suspects["throttling_rule"] = std::move(rule);
   const admission::Ranking::Rows addresses = gate.ranking().BuildReport(1, now_ns).addresses;
   const auto add_holder = [&](const char* key, uint64_t admission::Load::* held, uint64_t count_min) {
     const auto row =

@@ -1,17 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/start/config_checks.h"
 
-#include <fcntl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <cerrno>
+#include <chrono>
 #include <cstdio>
-#include <filesystem>
+#include <future>
 #include <span>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <thread>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -21,9 +22,53 @@
 #include "host/start/start_policy.h"
 #include "keyway/owner.hpp"
 #include "keyway/url.hpp"
+#include "layout/directory_access.h"
 #include "text/ambiguous_value.h"
 
 namespace keyway {
+namespace {
+
+// A backup directory is often a network mount, and one that hangs must not block a reload. So it passes after a while.
+int FindWriteErrorUnlessHung(const std::string& directory) {
+  constexpr std::chrono::seconds kWaitMax{3};
+  std::packaged_task<int()> probe([directory] { return layout::FindDirectoryWriteError(directory); });
+  std::future<int> result = probe.get_future();
+  std::thread thread(std::move(probe));
+  if (result.wait_for(kWaitMax) == std::future_status::timeout) {
+    thread.detach();
+    return 0;
+  }
+  thread.join();
+  return result.get();
+}
+
+// Adds a fault if the file sets the option `key` to a directory in which this process could not create files.
+void CheckWritableDirectory(const PluginSection& section, const Options& options, const char* key,
+                            int (*find_error)(const std::string&), std::vector<ConfigError>* faults) {
+  const Option* const option = options.Find(key);
+  if (option == nullptr || option->places.empty()) return;
+  const int failure = find_error(options.Text(key));
+  if (failure != EACCES && failure != EROFS) return;
+  faults->push_back({option->places.front(),
+                     absl::StrCat(section.label, ".", key, ": user ", ::geteuid(), " cannot create files in ",
+                                  options.Text(key), ": ", std::generic_category().message(failure),
+                                  ". Create that directory, and make the service's user its owner")});
+}
+
+// Unlike an audit log, a backup that cannot be written does not stop a start.
+void CheckBackupDirectories(const Config& config, const PluginSet& plugins,
+                            std::vector<ConfigError>* warnings) {
+  const std::vector<Options> options = plugins.PluginOptions();
+  for (size_t i = 0; i < options.size(); ++i) {
+    if (config.plugins[i].kind != "backup") continue;
+    for (const char* key : {"to", "dir"}) {
+      if (options[i].Text(key).contains("://")) continue;
+      CheckWritableDirectory(config.plugins[i], options[i], key, FindWriteErrorUnlessHung, warnings);
+    }
+  }
+}
+
+}  // namespace
 
 void CheckRestoreDirectories(const Config& config, const PluginSet& plugins,
                              std::vector<ConfigError>* errors) {
@@ -60,21 +105,8 @@ void CheckObserverDirectories(const Config& config, const PluginSet& plugins,
                               std::vector<ConfigError>* faults) {
   const std::vector<Options> options = plugins.PluginOptions();
   for (size_t i = 0; i < options.size(); ++i) {
-    const Option* const directory = options[i].Find("dir");
-    if (config.plugins[i].kind != "observer" || directory == nullptr || directory->places.empty()) continue;
-    if (options[i].Text("output") == "syslog") continue;
-    // A missing directory is created in its nearest parent that exists.
-    std::error_code code;
-    std::filesystem::path at = std::filesystem::absolute(options[i].Text("dir"), code);
-    int failure = ENOENT;
-    for (; !code && failure == ENOENT; at = at.parent_path())
-      failure = ::faccessat(AT_FDCWD, at.c_str(), W_OK | X_OK, AT_EACCESS) == 0 ? 0 : errno;
-    if (failure != EACCES && failure != EROFS) continue;
-    faults->push_back(
-        {directory->places.front(),
-         absl::StrCat(config.plugins[i].label, ".dir: user ", ::geteuid(), " cannot create files in ",
-                      options[i].Text("dir"), ": ", std::generic_category().message(failure),
-                      ". Create that directory, and make the service's user its owner")});
+    if (config.plugins[i].kind != "observer" || options[i].Text("output") == "syslog") continue;
+    CheckWritableDirectory(config.plugins[i], options[i], "dir", layout::FindDirectoryWriteError, faults);
   }
 }
 
@@ -91,8 +123,9 @@ void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vecto
   if (std::string fault = FindEncryptionLeak(config); !fault.empty())
     errors->push_back({{}, std::move(fault)});
   CheckStartFiles(config, errors, &warnings);
-  CheckObserverDirectories(config, plugins,
-                           &warnings);  // The service may run as another user than this check.
+  // These are only warnings, because the service may run as another user than this check.
+  CheckObserverDirectories(config, plugins, &warnings);
+  CheckBackupDirectories(config, plugins, &warnings);
   PrintWarnings(config, std::move(warnings));
 }
 

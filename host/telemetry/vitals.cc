@@ -95,10 +95,12 @@ void Vitals::RecordStateSymptoms(const Tick& tick, uint64_t before_ns) {
   if (unsynced_ticks_ * tick.period_ns >= kSlowNs || tick.is_store_stalled) add(kDisk);
   // A limit may concern few of the requests, and they may never finish, so this symptom does not count results.
   if (are_limits_new_) {
-    episodes_[kDelayedRequests] = {};
-  } else if (tick.admission_delay_ns >= kSlowNs) {
-    add(kDelayedRequests);
+    episodes_[kDelayedRequests] = episodes_[kThrottledRequests] = {};
+  } else {
+    if (tick.admission_delay_ns >= kSlowNs) add(kDelayedRequests);
+    if (tick.temporary_delay_ns >= kSlowNs) add(kThrottledRequests);
   }
+  if (tick.temporary_delay_ns != 0) throttling_until_ns_ = tick_ns_ + kSettlingNs;
   if (outage_ticks_ > 1) add(kOutage);  // A transfer of the leadership is shorter.
   // Probes are scheduled in ticks. Small delays of the ticks add up for a probe, but not for a client's read.
   if (tick.read_valid_until_ns != figures_.read_valid_until_ns) probe_delay_ns_ = 0;
@@ -121,7 +123,8 @@ void Vitals::RecordRequestSymptoms(const Second& second) {
   if (counts[kConnections] != 0) add(kConnections);
   if (tick_ns_ < unsettled_until_ns_) return;
   const uint64_t failed = std::max(second.failed, counts[kFailedRequests]);
-  const uint64_t slow = counts[kSlowRequests];
+  const uint64_t slow =
+      IsThrottling() ? std::min(counts[kSlowRequests], second.slow_in_kernel) : counts[kSlowRequests];
   if (100 * failed > kFailedPercentMin * second.requests || second.has_failed_watch) add(kFailedRequests);
   // Writes finish in order, so one slow write stands for all that clients could not send meanwhile.
   if (100 * slow > kSlowPercentMin * second.requests || second.has_slow_write) add(kSlowRequests);

@@ -40,7 +40,14 @@ class Vitals {
     uint64_t first_unsynced_index = 0;  // It is 0 if the whole log is durable.
     bool is_store_stalled = false;
     uint64_t admission_delay_ns = 0;  // The longest wait of a request that an admission plugin is delaying.
-    bool is_way_back_lost = false;    // A migration no longer keeps etcd current.
+    uint64_t temporary_delay_ns =
+        0;  // The same for the limits that expire, which the previous field leaves out.
+    bool is_way_back_lost = false;  // A migration no longer keeps etcd current.
+  };
+  // Both are 0 if requests are not timed.
+  struct Latency {
+    uint64_t total_ns = 0;   // The time since the request arrived.
+    uint64_t kernel_ns = 0;  // The part of it after the admission.
   };
 
   // The arguments must outlive this object.
@@ -49,18 +56,20 @@ class Vitals {
   Vitals(const Vitals&) = delete;
   Vitals& operator=(const Vitals&) = delete;
 
-  // `took_ns` is 0 if requests are not timed.
   void RecordRequest(const kw_request& request, int32_t code, uint32_t detail, uint64_t now_ns,
-                     uint64_t took_ns) {
+                     Latency latency) {
     if (request.caller.kind == KW_CALLER_INTERNAL || request.kind == KW_REQ_INSPECT_CLUSTER) return;
     ++seconds_[newest_].requests;
-    if (took_ns >= kSlowNs && (request.kind == KW_REQ_TXN || request.kind == KW_REQ_LEASE_KEEP_ALIVE))
+    if (latency.kernel_ns >= kSlowNs) ++seconds_[newest_].slow_in_kernel;
+    const uint64_t judged_ns = IsThrottling() ? latency.kernel_ns : latency.total_ns;
+    if (judged_ns >= kSlowNs && (request.kind == KW_REQ_TXN || request.kind == KW_REQ_LEASE_KEEP_ALIVE))
       seconds_[newest_].has_slow_write = true;
     // The kernel finishes a write that it has proposed, even if its client no longer waits for it.
     const uint64_t deadline_ns = __atomic_load_n(&request.deadline_ns, __ATOMIC_RELAXED);
     const bool is_abandoned = deadline_ns != 0 && deadline_ns <= now_ns;
     if (code == KW_OK && is_abandoned) code = KW_DEADLINE_EXCEEDED;
-    if (code != KW_OK) RecordError(request.caller, code, detail, is_abandoned && took_ns < kPatienceNsMin);
+    if (code != KW_OK)
+      RecordError(request.caller, code, detail, is_abandoned && latency.total_ns < kPatienceNsMin);
   }
   // Takes the code with which a watch was opened or ended.
   void RecordWatch(int32_t code) { seconds_[newest_].has_failed_watch |= code == KW_UNAVAILABLE; }
@@ -96,11 +105,12 @@ class Vitals {
     kLateReads,
     kDisk,
     kOutage,
-    kDelayedRequests
+    kDelayedRequests,
+    kThrottledRequests
   };
   static constexpr std::array kSymptomNames = {
-      "failed_requests", "slow_requests", "failed_handshakes", "refused_connections",
-      "late_reads",      "stalled_disk",  "impaired",          "delayed_requests"};
+      "failed_requests", "slow_requests", "failed_handshakes", "refused_connections", "late_reads",
+      "stalled_disk",    "impaired",      "delayed_requests",  "throttled_requests"};
   struct ApiCounter {
     uint64_t* cell = nullptr;
     uint64_t seen = 0;
@@ -114,7 +124,8 @@ class Vitals {
     uint64_t lead = 0;
   };
   struct Second {
-    uint64_t requests = 0, failed = 0, refused = 0, over_quota = 0, denied = 0, starved_ns = 0;
+    uint64_t requests = 0, failed = 0, refused = 0, over_quota = 0, denied = 0, slow_in_kernel = 0,
+             starved_ns = 0;
     Vote failed_client, refused_client, over_quota_client;
     bool has_slow_write = false, has_failed_watch = false;
   };
@@ -127,6 +138,8 @@ class Vitals {
     bool is_way_back_lost = false;
   };
 
+  // A limit with an expiry delays requests on purpose. While it does, only their time in the kernel makes them slow.
+  [[nodiscard]] bool IsThrottling() const { return tick_ns_ < throttling_until_ns_; }
   void RecordError(const kw_caller& caller, int32_t code, uint32_t detail, bool is_impatient);
   // The caller of these two holds the mutex.
   void RecordStateSymptoms(const Tick& tick, uint64_t before_ns);
@@ -147,6 +160,7 @@ class Vitals {
   std::deque<uint64_t> election_times_ns_;  // Of the last minute, oldest first.
   std::array<ApiCounter, kLateReads> api_counters_;
   uint64_t unsettled_until_ns_ = 0;  // Until this time, an election explains what happens to requests.
+  uint64_t throttling_until_ns_ = 0;
   uint64_t unsynced_index_ = 0, unsynced_ticks_ = 0, outage_ticks_ = 0;
   uint64_t probe_delay_ns_ = 0;  // The time by which late ticks have put off the next read probe.
   bool has_served_ = false;

@@ -29,7 +29,7 @@ class VitalsTest : public testing::Test, public Clock {
   void EndRequests(int count, std::string_view address, int32_t code, uint32_t detail) {
     const kw_request request = {.kind = KW_REQ_TXN,
                                 .caller = {.kind = KW_CALLER_ANONYMOUS, .address = ToSlice(address)}};
-    for (int i = 0; i < count; ++i) vitals_.RecordRequest(request, code, detail, now_ns_, 0);
+    for (int i = 0; i < count; ++i) vitals_.RecordRequest(request, code, detail, now_ns_, {});
   }
   double ReadGauge(std::string_view name, std::string_view label_value = "") {
     double value = -1;
@@ -66,8 +66,9 @@ TEST_F(VitalsTest, ASuccessAfterTheClientsDeadlineIsAFailure) {
   for (int second = 0; second < 3; ++second) {
     for (const uint64_t deadline_ns : {uint64_t{0}, now_ns_ - 1, now_ns_ + 1}) {
       request.deadline_ns = deadline_ns;
-      vitals_.RecordRequest(request, KW_OK, 0, now_ns_, 2 * kTickNs);
-      vitals_.RecordRequest(request, KW_OK, 0, now_ns_, kTickNs / 10);  // This client is too impatient.
+      vitals_.RecordRequest(request, KW_OK, 0, now_ns_, {.total_ns = 2 * kTickNs});
+      vitals_.RecordRequest(request, KW_OK, 0, now_ns_,
+                            {.total_ns = kTickNs / 10});  // This client is too impatient.
     }
     RunTicks(10);
   }
@@ -187,6 +188,25 @@ TEST_F(VitalsTest, RequestsThatARateLimitDelaysAreSlow) {
   vitals_.SetLimits({{"user=a", "requests=5"}});
   RunTicks(1);
   EXPECT_EQ(ReadGauge("keyway_trouble_seconds", "delayed_requests"), -1);
+}
+
+TEST_F(VitalsTest, ATemporaryLimitExcusesOnlyTheWaitBeforeTheKernel) {
+  const auto run = [this](uint64_t kernel_ns) {
+    const kw_request write = {.kind = KW_REQ_TXN, .caller = {.kind = KW_CALLER_ANONYMOUS}};
+    for (int i = 0; i < 100; ++i) {
+      now_ns_ += kTickNs;
+      vitals_.RecordTick({.period_ns = kTickNs, .temporary_delay_ns = 4'000'000'000});
+      Add(metrics_.Counter("keyway_client_troubles_total", "", {{"symptom", "slow_requests"}}), 1);
+      vitals_.RecordRequest(write, KW_OK, 0, now_ns_, {.total_ns = 4'000'000'000, .kernel_ns = kernel_ns});
+    }
+  };
+  RunTicks(1);
+  run(1'000'000);
+  EXPECT_GE(ReadGauge("keyway_trouble_ongoing_seconds", "throttled_requests"), 8);
+  EXPECT_EQ(ReadGauge("keyway_trouble_seconds", "delayed_requests"), -1);
+  EXPECT_EQ(ReadGauge("keyway_trouble_seconds", "slow_requests"), -1);
+  run(600'000'000);
+  EXPECT_GE(ReadGauge("keyway_trouble_ongoing_seconds", "slow_requests"), 8);
 }
 
 TEST_F(VitalsTest, OnlyALogWithoutProgressIsAStalledDisk) {

@@ -3,12 +3,17 @@
 // The rules for scheduled and continuous backups. The uploader reads its newest chain back, and reports the result in
 // its metrics.
 #include <algorithm>
+#include <cerrno>
+#include <cmath>
 #include <cstdlib>
 #include <ctime>
+#include <format>
 #include <string>
+#include <system_error>
 #include <vector>
 
 #include "doctor/rules.h"
+#include "doctor/setup.h"
 #include "text/calendar_time.h"
 
 namespace keyway::doctor {
@@ -18,7 +23,6 @@ constexpr double kUnsavedSecondsMax = 30;
 constexpr double kScheduleSlackSeconds = 60;
 constexpr char kSuccessMetric[] = "keyway_backup_last_success_timestamp_seconds";
 constexpr char kFailureMetric[] = "keyway_backup_last_failure_timestamp_seconds";
-constexpr char kReadLogAdvice[] = "Look for backup_failed in its log";
 
 bool HasBackup(const MemberView& member) { return member.HasMetric(kSuccessMetric); }
 
@@ -49,13 +53,40 @@ std::string DescribeLastSuccess(double success_s) {
   return FormatCalendarTime("the last success was at %F %R UTC", static_cast<int64_t>(success_s));
 }
 
+// Adds the finding backup_failing, with the directory and the cause if the member knows them.
+void ReportBackupFailure(const MemberView& member, const std::string& text, Diagnosis* diagnosis) {
+  constexpr double kErrnoMax = 4095;
+  for (const std::string option : {"to", "dir"}) {
+    const double reported = member.Count("keyway_backup_last_failure_errno", {"option", option});
+    if (reported < 1 || reported > kErrnoMax) continue;
+    const int code = static_cast<int>(reported);
+    // Only the role root sees the options.
+    const std::string path = Joined(member.OptionValues("backup", option));
+    const std::string directory = path.empty() ? "the directory of [backup] " + option : path;
+    const std::string cause =
+        code == ENOSPC ? "its disk is nearly full" : std::generic_category().message(code);
+    const char* const remedy = code == ENOSPC ? "Free space on that disk"
+                               : code == EACCES
+                                   ? "Create that directory, and make the service's user its owner"
+                               : code == EROFS ? "Make its file system writable for the service"
+                                               : "Repair that directory or its mount";
+    diagnosis->Add(
+        Cause::kBackupFailing, member.name(),
+        std::format("{}. It cannot write to {}: {}", text, directory, cause),
+        std::format("{}, or change [backup] {}. The member retries by itself, and logs backup_failed", remedy,
+                    option));
+    return;
+  }
+  diagnosis->Add(Cause::kBackupFailing, member.name(), text, "Look for backup_failed in its log");
+}
+
 // The next two return whether they have found the backup to fail.
 
 bool CheckContinuousBackup(const MemberView& member, Diagnosis* diagnosis) {
   if (member.Count("keyway_backup_uploader") != 1) return false;
   const std::string text = "is behind with the continuous backup: " + DescribeUnsavedChanges(member);
   if (member.Count(kFailureMetric) > FindLastSuccess(member)) {
-    diagnosis->Add(Cause::kBackupFailing, member.name(), text, kReadLogAdvice);
+    ReportBackupFailure(member, text, diagnosis);
     return true;
   }
   if (member.hides_options) return false;
@@ -76,9 +107,8 @@ bool CheckSchedule(const Survey& survey, const MemberView& member, double succes
   // The successes of other members must not hide that this one has no backups of its own.
   const double own_success_s = KeepsOwnBackups(member) ? FindLastSuccess(member) : success_s;
   if (failure_s > own_success_s && (is_latest || failure_s <= success_s)) {
-    diagnosis->Add(Cause::kBackupFailing, member.name(),
-                   "fails to take its scheduled backup; " + DescribeLastSuccess(own_success_s),
-                   kReadLogAdvice);
+    ReportBackupFailure(member, "fails to take its scheduled backup; " + DescribeLastSuccess(own_success_s),
+                        diagnosis);
     return true;
   }
   const double every_s = ReadPeriodSeconds(member, "every");
@@ -150,6 +180,31 @@ void CheckEmptyStart(const Survey& survey, Diagnosis* diagnosis) {
       "give it a destination of its own");
 }
 
+// A job may save snapshots, and the members cannot tell what becomes of them. So this is a note, and no finding.
+void NoteMissingBackups(const Survey& survey, Diagnosis* diagnosis) {
+  // A member without Keyway's metrics is down or is an etcd, and a third-party backup plugin has other metrics.
+  const auto takes_no_backups = [](const MemberView& member) {
+    return member.HasMetric("keyway_uptime_seconds") &&
+           std::ranges::count(member.plugins, "backup", &keywaypb::PluginInfo::section) == 0;
+  };
+  if (survey.members.empty() || !std::ranges::all_of(survey.members, takes_no_backups)) return;
+  int64_t count = 0;
+  for (const MemberView& member : survey.members)
+    count += std::llround(member.Count("etcd_disk_backend_snapshot_duration_seconds_count"));
+  if (count > 0) {
+    diagnosis->AddNote(
+        "cluster",
+        std::format("takes no backups itself. Clients have requested {} snapshot{} since the members "
+                    "started, and doctor cannot check such files",
+                    count, count == 1 ? "" : "s"));
+    return;
+  }
+  diagnosis->AddNote(
+      "cluster",
+      "takes no backups itself, and no client has requested a snapshot since the members started. " +
+          AdaptAdvice(FindSetup(survey, "cluster"), Cause::kBackupUnattended, "", "Add a [backup] section"));
+}
+
 }  // namespace
 
 void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
@@ -163,7 +218,10 @@ void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
                    "Run `keywayctl migrate status --from ETCD`. If you no longer need etcd, run `keywayctl "
                    "migrate end`");
   }
-  if (std::ranges::none_of(survey.members, HasBackup)) return;
+  if (std::ranges::none_of(survey.members, HasBackup)) {
+    NoteMissingBackups(survey, diagnosis);
+    return;
+  }
   diagnosis->Include(Promise::kBackup);
   CheckEmptyStart(survey, diagnosis);
   double success_s = 0;
@@ -177,8 +235,7 @@ void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
                                     : CheckSchedule(survey, member, success_s, diagnosis);
     if (!is_failing && member.Count("keyway_backup_full_failures") > 0) {
       is_failing = true;
-      diagnosis->Add(Cause::kBackupFailing, member.name(),
-                     "fails to take a full backup, so no old backup expires", kReadLogAdvice);
+      ReportBackupFailure(member, "fails to take a full backup, so no old backup expires", diagnosis);
     }
     for (const BackupFault& fault : kBackupFaults) {
       if (member.Count(fault.metric) > 0)

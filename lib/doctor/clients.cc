@@ -178,7 +178,9 @@ void ReportDelays(const MemberView& member, const std::string& text, Diagnosis* 
                            member.FindSuspect("refusing_rule") == rule;
   if (is_refusing || diagnosis->Has(Cause::kRequestsDelayed, "cluster")) return;
   const std::string advice = member.FindSuspect("delaying_plugin").empty()
-                                 ? AdviseOnLimit(rule)
+                                 ? AdviseOnLimit(rule) +
+                                       ". If the delay is intended, set the limit again with --expires, "
+                                       "which makes this finding a note"
                                  : "Check the options of that plugin";
   diagnosis->Add(Cause::kRequestsDelayed, "cluster", text,
                  advice + ". `keywayctl top` shows the clients and the queues. See " + kRunawayPage);

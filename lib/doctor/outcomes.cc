@@ -56,16 +56,30 @@ double CountRestartedPeers(const Survey& survey, const MemberView& member, doubl
   }));
 }
 
+std::string DescribeTroubleTime(const MemberView& member, const Label& label) {
+  return " during " + ShowWhole(member.Count("keyway_trouble_seconds", label)) +
+         " s of the last 5 minutes, most recently " +
+         ShowWhole(member.Count("keyway_trouble_age_seconds", label)) + " s ago";
+}
+
+// A limit with an expiry was set on purpose and cannot be forgotten, so its delays are no finding.
+void NoteThrottling(const MemberView& member, Diagnosis* diagnosis) {
+  const Label label = {"symptom", "throttled_requests"};
+  if (member.Count("keyway_trouble_seconds", label) == 0) return;
+  const std::string rule = member.FindSuspect("throttling_rule");
+  diagnosis->AddNote(member.name(),
+                     "delayed requests by more than 500 ms because of " +
+                         (rule.empty() ? "a temporary rate limit" : "the temporary limit for " + rule) +
+                         DescribeTroubleTime(member, label));
+}
+
 void CheckSymptom(const Survey& survey, const MemberView& member, const Symptom& symptom,
                   Diagnosis* diagnosis) {
   const Label label = {"symptom", symptom.name};
-  const std::optional<double> total_s = member.metrics.Sum("keyway_trouble_seconds", label);
-  if (!total_s.has_value()) return;
+  if (!member.metrics.Sum("keyway_trouble_seconds", label).has_value()) return;
   const bool is_delay = symptom.cause == Cause::kRequestsDelayed;
   const std::string reason = is_delay ? " because of " + DescribeDelayCause(member) : "";
-  const std::string text = symptom.text + reason + " during " + ShowWhole(*total_s) +
-                           " s of the last 5 minutes, most recently " +
-                           ShowWhole(member.Count("keyway_trouble_age_seconds", label)) + " s ago";
+  const std::string text = symptom.text + reason + DescribeTroubleTime(member, label);
   const bool recurs = member.Count("keyway_trouble_ongoing_episodes", label) >=
                       symptom.episodes_min + CountRestartedPeers(survey, member, kNotedSeconds);
   // An impairment has a finding of its own while it lasts.
@@ -126,6 +140,7 @@ void CheckElections(const Survey& survey, Diagnosis* diagnosis) {
 void CheckOutcomes(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& member : survey.members) {
     for (const Symptom& symptom : kSymptoms) CheckSymptom(survey, member, symptom, diagnosis);
+    NoteThrottling(member, diagnosis);
     CheckRestarts(member, diagnosis);
   }
   CheckElections(survey, diagnosis);

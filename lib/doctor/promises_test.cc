@@ -393,6 +393,50 @@ TEST_F(Promises, ALimitThatDelaysRequestsIsNamedOnce) {
   EXPECT_EQ(Diagnose(survey_).findings[0].command(), "keywayctl limit remove --for-user=batch");
 }
 
+TEST_F(Promises, ATemporaryLimitIsANoteAndHidesNoOtherLimit) {
+  AddTrouble(0, "throttled_requests", 1, 20);
+  survey_.members[0].suspects = {{"throttling_rule", "user=batch"}, {"delaying_rule", "prefix=/app/"}};
+  EXPECT_EQ(ListCauses(), "");
+  EXPECT_TRUE(Has(ListNotes(),
+                  "a delayed requests by more than 500 ms because of the temporary limit for user=batch"));
+
+  AddTrouble(0, "delayed_requests", 1, 20);
+  EXPECT_EQ(ListCauses(), "requests_delayed cluster");
+  EXPECT_TRUE(Has(TextOf(survey_), "the limit for prefix=/app/"));
+}
+
+TEST_F(Promises, AClusterWithoutBackupsGetsANoteThatSaysOnlyWhatIsKnown) {
+  for (const size_t i : {0U, 1U}) AddMetric(i, "keyway_uptime_seconds 1000");
+  EXPECT_EQ(ListNotes(), "") << "the third member may take backups";
+
+  AddMetric(2, "keyway_uptime_seconds 1000");
+  EXPECT_EQ(ListCauses(), "");
+  EXPECT_TRUE(Has(ListNotes(), "cluster takes no backups itself, and no client has requested a snapshot"));
+
+  for (const size_t i : {1U, 2U}) AddMetric(i, "etcd_disk_backend_snapshot_duration_seconds_count 2");
+  EXPECT_TRUE(Has(ListNotes(), "Clients have requested 4 snapshots"));
+
+  for (size_t i = 0; i < 3; ++i) AddPlugin(i, "backup", "tape", "drive", "1");
+  EXPECT_EQ(ListNotes(), "");
+}
+
+TEST_F(Promises, AnUnwritableBackupDirectoryIsNamedWithItsCause) {
+  const auto diagnose = [&](const std::string& option, int code) {
+    survey_.members[0].metrics = ParseMetrics(kHealthyMetrics);
+    AddMetric(
+        0, "keyway_backup_last_success_timestamp_seconds 0\nkeyway_backup_last_failure_timestamp_seconds 9");
+    AddMetric(0, "keyway_backup_last_failure_errno{option=\"" + option + "\"} " + std::to_string(code));
+    return TextOf(survey_);
+  };
+  EXPECT_TRUE(Has(diagnose("to", 0), "Look for backup_failed"));
+  EXPECT_TRUE(
+      Has(diagnose("dir", EROFS), "cannot write to the directory of [backup] dir: Read-only file system"));
+  AddPlugin(0, "backup", "backup", "to", "/backups");
+  EXPECT_TRUE(
+      Has(diagnose("to", EACCES), "cannot write to /backups: Permission denied -> Create that directory"));
+  EXPECT_TRUE(Has(diagnose("to", ENOSPC), "/backups: its disk is nearly full -> Free space"));
+}
+
 TEST_F(Promises, BlockingRulesAndLeaksAreFound) {
   for (size_t i = 0; i < 3; ++i) AddMetric(i, "keyway_admission_blocking_rules 1");
   AddMetric(1, "keyway_client_streams_exhausted 1");

@@ -19,6 +19,7 @@
 
 #include "continuous/context.h"
 #include "keyway/directory.hpp"
+#include "layout/directory_access.h"
 #include "layout/disk_files.h"
 
 namespace keyway::backup {
@@ -214,6 +215,16 @@ void RemoveFile(const std::string& path, int stop) {
     ::unlink(path.c_str());
     return PlaceStatus();
   });
+}
+
+uint64_t ProbeDirectory(const std::string& path, bool is_lasting, int stop) {
+  int code = 0;
+  (void)FetchGuarded(path, stop, &code, [path, is_lasting](int* out) {
+    *out = layout::FindDirectoryWriteError(path);
+    if (*out == 0 && is_lasting && IsDiskNearlyFull(path)) *out = ENOSPC;
+    return PlaceStatus();
+  });
+  return static_cast<uint64_t>(code);
 }
 
 bool IsDiskNearlyFull(const std::string& path) {

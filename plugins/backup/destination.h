@@ -30,6 +30,9 @@ std::string CheckRoom(const std::string& directory, uint64_t bytes, bool is_last
 std::string CheckDirectoryOption(const std::string& path);
 void RemoveFile(const std::string& path, int stop);
 
+// Returns the errno that keeps the member from writing to the directory, or 0 if there is none or it does not respond. For
+// files that stay, a disk with less than that reserve counts as ENOSPC.
+uint64_t ProbeDirectory(const std::string& path, bool is_lasting, int stop);
 // Returns whether the local disk that holds or will hold `path` has less than that reserve free.
 bool IsDiskNearlyFull(const std::string& path);
 

@@ -34,6 +34,7 @@ constexpr std::string_view kReportedMetrics =
     "keyway_memory_ keyway_tls_ keyway_is_read_replica keyway_auth_enabled keyway_prefix_quota_used_ratio "
     "keyway_snapshot_ etcd_server_snapshot_apply_in_progress_total keyway_scrub_stalled "
     "etcd_network_snapshot_send_inflights_total etcd_network_snapshot_receive_inflights_total "
+    "etcd_disk_backend_snapshot_duration_seconds "
     "keyway_encryption_ keyway_thread_busy_ratio keyway_thread_cpu_wait_ratio keyway_cpu_ "
     "keyway_trouble_ keyway_plugin_ keyway_migration_ keyway_closed_prefix";
 

@@ -13,6 +13,16 @@
 #include "keyway/error.hpp"
 
 namespace keyway::backup {
+namespace {
+
+Gauge MakeErrnoGauge(const kw_host* host, std::string_view option) {
+  return Gauge(host, "keyway_backup_last_failure_errno",
+               "Why the directory of this option was not writable at the last failed backup, as an errno. "
+               "Otherwise 0.",
+               {{"option", option}});
+}
+
+}  // namespace
 
 int64_t Options::ComputeFullEveryMs() const {
   return is_continuous && retention_ms != 0 ? std::min(period_ms, retention_ms) : period_ms;
@@ -55,7 +65,9 @@ Metrics::Metrics(const kw_host* host, bool is_continuous)
           Gauge(host, "keyway_backup_cluster_began_empty",
                 "1 if this cluster began empty, and the destination has the data of an earlier one.")),
       listing_failed(Gauge(host, "keyway_backup_listing_failed",
-                           "1 while the uploader cannot list the destination to check its newest chain.")) {
+                           "1 while the uploader cannot list the destination to check its newest chain.")),
+      destination_errno(MakeErrnoGauge(host, "to")),
+      work_dir_errno(MakeErrnoGauge(host, "dir")) {
   if (!is_continuous) return;
   uploader = Gauge(host, "keyway_backup_uploader", "1 if this member uploads the continuous backup.");
   unsaved_seconds =

@@ -44,6 +44,7 @@ struct Metrics {
   Gauge last_success, last_failure, last_gap, last_verified, last_bytes, saved_revision;
   Gauge full_failures, chain_unusable, unattended, destination_differs, undeletable_chains;
   Gauge other_histories, began_empty, listing_failed;
+  Gauge destination_errno, work_dir_errno;
   Gauge uploader, unsaved_seconds, unsaved_revisions, saved_index,
       held_from;  // A schedule does not publish these.
 };

@@ -169,6 +169,9 @@ void Uploader::NoteFailure(const absl::Status& status, int64_t begun_ms) {
                               : std::clamp(now_ms - backoff_.failing_since_ms, kRetryMsMin,
                                            std::min(options.upload_every_ms, kScheduleRetryMsMax));
   backoff_.retry_ms = now_ms + wait_ms;
+  if (context_.is_directory())
+    context_.metrics.destination_errno.Set(ProbeDirectory(context_.to, /*is_lasting=*/true, context_.stop));
+  context_.metrics.work_dir_errno.Set(ProbeDirectory(context_.work_dir, /*is_lasting=*/false, context_.stop));
   context_.SetToNow(context_.metrics.last_failure);
   parts_.upkeep->RequestCheck();
   if (options.is_continuous && backoff_.logged_ms != 0 && now_ms < backoff_.logged_ms + kLogPeriodMs) return;

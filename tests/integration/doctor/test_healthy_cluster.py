@@ -20,6 +20,7 @@ from harness.doctor import (
     Diagnosis,
     diagnose,
     read_exported_causes,
+    wait_for_doctor,
 )
 from harness.fault_matrix import Scene
 from harness.fault_matrix.scene import add_lines, edit_config, restart
@@ -100,11 +101,20 @@ def test_an_idle_cluster_has_every_promise_verified(scene: Scene, meter: StallMe
     assert not {"backup", "standby"} & set(diagnosis.checks)
     text = run_ctl(cluster, "doctor", code=None).stdout
     names = re.findall(r"(?m)^    \[(\w+), ", text)
+    text, backup_note_count = re.subn(r"Note: cluster takes no backups itself, .*\n", "", text)
+    assert names or backup_note_count == 1
     check_quiet(names, text)
     assert names or re.fullmatch(r"Nothing is wrong\.\n(Note: .* of the last 5 minutes.*\n)*", text)
     assert "Note:" not in text or meter.excuses("a note of doctor"), text
     scene.wait_until_healthy()
     wait_for_fresh_metrics(cluster)
+
+
+def test_a_cluster_without_backups_is_told_what_the_members_know(make_cluster: Any) -> None:
+    node = make_cluster(1, encryption="0").one
+    wait_for_doctor(node, "Note: cluster takes no backups itself, and no client has requested a snapshot")
+    run_ctl(node, "snapshot", "save", node.directory / "from-cron.db")
+    wait_for_doctor(node, "Note: cluster takes no backups itself. Clients have requested 1 snapshot since")
 
 
 def test_a_cluster_under_load_has_no_finding(scene: Scene, meter: StallMeter, stopwatch: Any) -> None:

@@ -32,6 +32,9 @@ def test_a_limit_that_delays_requests_is_named(make_cluster):
     wait_for_line(node, r"slow_request kind=put took_ms=\d{3,} longest_phase=inbox .* code=4")
     assert "because of the limit for prefix=/app/" in wait_for_doctor(node, "requests_delayed")
 
+    run_ctl([node], "limit", "set", "--prefix=/app/", "--bytes=1B", "--expires=1h")
+    assert "requests_delayed" not in wait_for_doctor(node, "because of the temporary limit for prefix=/app/")
+
     run_ctl([node], "limit", "remove", "--prefix=/app/")
     waiting.result()
     wait_for_line(node, r"slow_request kind=range took_ms=\d{4,} longest_phase=inbox .* code=0")
