@@ -247,8 +247,8 @@ void Gate::RunLoop() {
 void Gate::WaitForWork(std::unique_lock<std::mutex>* lock) {
   Set(metrics_.waiting, static_cast<int64_t>(queues_.size()));
   if (queues_.size() == 0) {
-    longest_delay_ns_.store(0);
-    longest_temporary_delay_ns_.store(0);
+    lasting_delay_.longest_ns.store(0);
+    temporary_delay_.longest_ns.store(0);
   }
   const uint64_t now_ns = clock_->MonoNs();
   uint64_t due_ns =
@@ -262,29 +262,29 @@ void Gate::WaitForWork(std::unique_lock<std::mutex>* lock) {
 
 std::string Gate::FindRefusingRule() const {
   const std::lock_guard lock(mutex_);
-  const auto rule = rule_names_.find(refusing_queue_);
-  return rule == rule_names_.end() ? "" : rule->second;
+  const auto rule = rules_by_queue_.find(refusing_queue_);
+  return rule == rules_by_queue_.end() ? "" : rule->second.name;
 }
 
 Gate::DelayCause Gate::FindDelayCause() const {
   const std::lock_guard lock(mutex_);
-  return delay_cause_;
+  return lasting_delay_.cause;
 }
 
 std::string Gate::FindTemporaryDelayRule() const {
   const std::lock_guard lock(mutex_);
-  return temporary_delay_rule_;
+  return temporary_delay_.cause.rule;
 }
 
 void Gate::RefuseTimedOut(const Candidate& candidate, uint64_t now_ns) {
   refusing_queue_ = candidate.queue;
-  const auto rule = rule_names_.find(candidate.queue);
+  const auto rule = rules_by_queue_.find(candidate.queue);
   const uint64_t waited_ms = (now_ns - std::min(now_ns, candidate.delayed_ns)) / 1'000'000;
   node_->Refuse(
       candidate.request, {KW_DEADLINE_EXCEEDED, KW_DETAIL_NOT_ADMITTED},
       absl::StrCat("context deadline exceeded: the request had no effect, and waited ", waited_ms, " ms for ",
-                   rule == rule_names_.end() ? "the admission plugin " + plugins_[candidate.plugin].id
-                                             : "the rate limit for " + rule->second));
+                   rule == rules_by_queue_.end() ? "the admission plugin " + plugins_[candidate.plugin].id
+                                                 : "the rate limit for " + rule->second.name));
 }
 
 void Gate::ReleaseDueRequests() {
@@ -329,20 +329,23 @@ void Gate::EndAbandonedRequests() {
   const std::lock_guard lock(mutex_);
   Candidate oldest = {.delayed_ns = now_ns}, oldest_temporary = oldest;
   const std::vector<Candidate> abandoned = queues_.RemoveIf([&](const Candidate& candidate) {
-    Candidate& known = temporary_queues_.contains(candidate.queue) ? oldest_temporary : oldest;
+    const auto rule = rules_by_queue_.find(candidate.queue);
+    Candidate& known = rule != rules_by_queue_.end() && rule->second.expires ? oldest_temporary : oldest;
     if (candidate.delayed_ns < known.delayed_ns) known = candidate;
     return IsAbandoned(candidate, now_ns);
   });
   for (const Candidate& candidate : abandoned) RefuseTimedOut(candidate, now_ns);
+  RecordDelay(oldest, now_ns, &lasting_delay_);
+  RecordDelay(oldest_temporary, now_ns, &temporary_delay_);
+}
+
+void Gate::RecordDelay(const Candidate& oldest, uint64_t now_ns, Delay* delay) {
   const uint64_t delay_ns = now_ns - oldest.delayed_ns;
   if (delay_ns >= kNamedDelayNs) {
-    const auto rule = rule_names_.find(oldest.queue);
-    delay_cause_ = {plugins_[oldest.plugin].id, rule == rule_names_.end() ? "" : rule->second};
+    const auto rule = rules_by_queue_.find(oldest.queue);
+    delay->cause = {plugins_[oldest.plugin].id, rule == rules_by_queue_.end() ? "" : rule->second.name};
   }
-  longest_delay_ns_.store(delay_ns);
-  const uint64_t temporary_delay_ns = now_ns - oldest_temporary.delayed_ns;
-  if (temporary_delay_ns >= kNamedDelayNs) temporary_delay_rule_ = rule_names_.at(oldest_temporary.queue);
-  longest_temporary_delay_ns_.store(temporary_delay_ns);
+  delay->longest_ns.store(delay_ns);
 }
 
 void Gate::ResumeWatches(uint64_t until_ns) {
@@ -371,13 +374,11 @@ void Gate::PublishRules() {
   const Rules rules = rules_;
   lock.unlock();
   std::vector<kw_rule> list;
-  std::map<uint64_t, std::string> names;
-  std::set<uint64_t> temporary_queues;
+  std::map<uint64_t, QueueRule> by_queue;
   for (const auto& [name, value] : rules) {
     list.push_back({KW_RULE_LIMIT, 0, ToSlice(name), ToSlice(value)});
-    names.emplace(limits::HashName(name), name);
-    if (limits::DecodeRule(name, value).value_or(limits::Rule()).expires_ms != 0)
-      temporary_queues.insert(limits::HashName(name));
+    const bool expires = limits::DecodeRule(name, value).value_or(limits::Rule()).expires_ms != 0;
+    by_queue[limits::HashName(name)] = {name, expires};
   }
   bool is_enforced = false;
   for (const Plugin& plugin : plugins_) {
@@ -389,8 +390,7 @@ void Gate::PublishRules() {
   has_rules_.store(!list.empty());
   lock.lock();
   ++rules_version_;
-  rule_names_.swap(names);
-  temporary_queues_.swap(temporary_queues);
+  rules_by_queue_.swap(by_queue);
   queues_.MakeSharedQueuesDue();
   lock.unlock();
   ResumeWatches(UINT64_MAX);

@@ -69,8 +69,8 @@ class Gate {
   [[nodiscard]] std::string FindRefusingRule() const;
   // [any] These return the longest wait of a request that is still delayed. The second one covers the limits that
   // expire, and the first one all other causes, so that a temporary limit cannot hide a forgotten one.
-  [[nodiscard]] uint64_t longest_delay_ns() const { return longest_delay_ns_.load(); }
-  [[nodiscard]] uint64_t longest_temporary_delay_ns() const { return longest_temporary_delay_ns_.load(); }
+  [[nodiscard]] uint64_t longest_delay_ns() const { return lasting_delay_.longest_ns.load(); }
+  [[nodiscard]] uint64_t longest_temporary_delay_ns() const { return temporary_delay_.longest_ns.load(); }
   // [any] These return the cause of the latest such delay that was long enough to make a request slow.
   [[nodiscard]] DelayCause FindDelayCause() const;
   [[nodiscard]] std::string FindTemporaryDelayRule() const;
@@ -99,6 +99,14 @@ class Gate {
     uint64_t *waiting, *rules, *unenforced_rules;  // Gauges.
     uint64_t* watch_pauses;
   };
+  struct QueueRule {
+    std::string name;
+    bool expires = false;
+  };
+  struct Delay {
+    std::atomic<uint64_t> longest_ns = 0;
+    DelayCause cause;  // The mutex guards it.
+  };
   // The result of asking the plugins. Unless the request has passed, the candidate names the plugin that objects.
   struct Decision {
     int32_t code = KW_OK;
@@ -114,6 +122,8 @@ class Gate {
   [[nodiscard]] bool IsOverruled(const kw_request& request, const Decision& decision) const;
   // The caller holds the mutex.
   void RefuseTimedOut(const Candidate& candidate, uint64_t now_ns);
+  // The caller holds the mutex.
+  void RecordDelay(const Candidate& oldest, uint64_t now_ns, Delay* delay);
   // Returns false if the rules have changed since `rules_version`, because a removed rule must not pause a watch.
   bool PauseWatch(uint64_t watch_id, uint64_t now_ns, uint64_t pause_ns, uint64_t rules_version);
   void AskPlugins(Candidate* candidate, uint64_t now_ns, Decision* decision) const;
@@ -134,7 +144,8 @@ class Gate {
   const Metrics metrics_;
   std::atomic<bool> has_rules_ = false;
   std::atomic<bool> enforces_rules_ = false;
-  std::atomic<uint64_t> rules_version_ = 0, longest_delay_ns_ = 0, longest_temporary_delay_ns_ = 0;
+  std::atomic<uint64_t> rules_version_ = 0;
+  Delay lasting_delay_, temporary_delay_;
   Ranking ranking_;             // [core]
   uint64_t next_sweep_ns_ = 0;  // Of the gate's thread.
   std::thread thread_;
@@ -146,11 +157,8 @@ class Gate {
   std::map<uint64_t, uint64_t> resume_ns_by_watch_;
   Administrators administrators_;
   Rules rules_;
-  std::map<uint64_t, std::string> rule_names_;  // By the number of their queue.
-  std::set<uint64_t> temporary_queues_;         // The queues of the rules that expire.
+  std::map<uint64_t, QueueRule> rules_by_queue_;
   uint64_t refusing_queue_ = 0;
-  DelayCause delay_cause_;
-  std::string temporary_delay_rule_;
   bool are_rules_new_ = true;
   bool is_stopped_ = false;
   uint64_t wake_ns_ = 0;  // When the sleeping thread wakes by itself. It is 0 while the thread runs.
