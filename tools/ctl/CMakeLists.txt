@@ -32,6 +32,9 @@ add_library(keyway_ctl STATIC
   plugin/plugin_dev.cc plugin/plugin_new.cc plugin/plugin_try.cc
   rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc rewind/plan.cc rewind/rewind_command.cc
   rewind/batches.cc rewind/change_watch.cc rewind/preview.cc rewind/selection.cc
+  rewind/earlier_state.cc
+  changes/backup_versions.cc changes/diff_command.cc changes/history_command.cc changes/key_versions.cc
+  changes/kubernetes_fields.cc changes/line_diff.cc changes/secrets.cc changes/value_fields.cc changes/value_view.cc
   restore/backup_source.cc restore/preflight.cc restore/restore_command.cc restore/restore_plan.cc restore/restore_run.cc
   restore/undo.cc
   setup/certificate_list.cc setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
@@ -84,4 +87,8 @@ foreach(package libcli11-dev libtomlplusplus-dev nlohmann-json3-dev)
 endforeach()
 
 keyway_test(NAME ctl_test SOURCES ctl_test.cc cli/flag_values_test.cc client/retry_test.cc
+  changes/changes_test.cc
   migrate/migrate_test.cc offline/restore_revisions_test.cc output/progress_test.cc LIBS keyway_ctl)
+if(TARGET ctl_test)
+  target_compile_definitions(ctl_test PRIVATE KEYWAY_SECRET_CASES="${CMAKE_CURRENT_SOURCE_DIR}/changes/secret_cases.json")
+endif()

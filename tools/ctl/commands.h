@@ -26,6 +26,8 @@ void AddMirrorCommand(Command* root, const Context* context);        // make-mir
 void AddCheckCommands(Command* root, const Context* context);        // check perf, check datascale
 void AddUsageCommand(Command* root, const Context* context);         // usage
 void AddBrowseCommands(Command* root, const Context* context);       // ls, find
+void AddDiffCommand(Command* root, const Context* context);          // diff
+void AddKeyHistoryCommand(Command* root, const Context* context);    // history
 void AddRewindCommand(Command* root, const Context* context);        // rewind
 void AddOnlineRestoreCommand(Command* root, const Context* context);  // restore
 void AddPrefixCommands(Command* root, const Context* context);       // prefix ...

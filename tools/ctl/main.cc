@@ -167,6 +167,8 @@ void AddCommands(Command* root, const Context* context) {
   AddMirrorCommand(root, context);
   AddCheckCommands(root, context);
   AddBrowseCommands(root, context);
+  AddDiffCommand(root, context);
+  AddKeyHistoryCommand(root, context);
   AddRewindCommand(root, context);
   AddOnlineRestoreCommand(root, context);
   AddConsoleCommand(root, context);

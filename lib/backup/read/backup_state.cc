@@ -270,6 +270,14 @@ bool BackupState::IsMapped(const BackupRecord& record) const {
   return std::ranges::any_of(files_, [&record](const auto& file) { return file->IsMapped(record.value); });
 }
 
+int64_t BackupState::FindLastGap() const {
+  int64_t revision = 0;
+  for (const auto& file : files_) {
+    if (file->summary().compact_revision > file->base_end()) revision = file->summary().compact_revision;
+  }
+  return revision;
+}
+
 uint64_t BackupState::CountFileBytes() const {
   uint64_t bytes = 0;
   for (const auto& file : files_) bytes += file->summary().record_bytes;

@@ -38,6 +38,8 @@ class BackupState final : private continuous::StepVisitor {
   [[nodiscard]] const BackupChain::Point& point() const { return point_; }
   [[nodiscard]] int64_t revision() const { return point_.revision; }
   [[nodiscard]] int64_t compact_revision() const { return compact_revision_; }
+  // Returns the revision after which ReadRecords() has every change. Compaction has thinned out the older records.
+  [[nodiscard]] int64_t FindLastGap() const;
   [[nodiscard]] uint64_t cluster_version() const { return cluster_version_; }
   // Returns whether the state comes from any encrypted file.
   [[nodiscard]] bool is_encrypted() const { return is_encrypted_; }

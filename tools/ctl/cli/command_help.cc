@@ -20,7 +20,7 @@ struct HelpGroup {
 };
 // A top-level command that no group names is listed under "Other commands".
 constexpr HelpGroup kHelpGroups[] = {
-    {"Key", "get put del ls find watch txn lease lock elect"},
+    {"Key", "get put del ls find diff history watch txn lease lock elect"},
     {"Diagnosis", "doctor endpoint events top usage console check support-bundle"},
     {"Cluster", "cluster member move-leader site settings reload"},
     {"Backup", "snapshot restore rewind hashkv make-mirror"},

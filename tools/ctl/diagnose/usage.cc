@@ -4,10 +4,12 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <tuple>
 
 #include "client/own_calls.h"
 #include "commands.h"
 #include "keys/kv.h"
+#include "keyway/base64.hpp"
 #include "output/quoting.h"
 #include "output/show.h"
 #include "client/watcher.h"
@@ -23,9 +25,33 @@ struct UsageFlags {
   std::chrono::nanoseconds sample = std::chrono::seconds(5);
 };
 
+// Keeps the largest of the keys that it is given, in descending order of size.
+class LargestKeys {
+ public:
+  static constexpr size_t kCountMax = 10;
+  struct Entry {
+    std::string key;
+    int64_t bytes = 0, version = 0;
+  };
+
+  void Add(const std::string& key, int64_t bytes, int64_t version) {
+    const auto place = std::ranges::find_if(entries_, [&](const Entry& other) {
+      return std::tie(other.bytes, key) < std::tie(bytes, other.key);
+    });
+    if (place == entries_.end() && entries_.size() == kCountMax) return;
+    entries_.insert(place, {key, bytes, version});
+    if (entries_.size() > kCountMax) entries_.pop_back();
+  }
+  [[nodiscard]] const std::vector<Entry>& entries() const { return entries_; }
+
+ private:
+  std::vector<Entry> entries_;
+};
+
 struct Usage {
   int64_t keys = 0, bytes = 0, versions = 0, writes = 0, history_bytes = 0;
   std::set<int64_t> leases;
+  LargestKeys largest;
 };
 
 // The key up to its `depth`-th separator; one at the very beginning does not count.
@@ -58,7 +84,9 @@ int CountKeys(Client* client, const UsageFlags& flags, const keywaypb::PrefixRul
       if (!pair.key().starts_with(flags.prefix)) return kOk;
       Usage& usage = (*groups)[GroupOf(pair.key(), flags)];
       ++usage.keys;
-      usage.bytes += static_cast<int64_t>(pair.key().size() + pair.value().size());
+      const auto bytes = static_cast<int64_t>(pair.key().size() + pair.value().size());
+      usage.bytes += bytes;
+      usage.largest.Add(pair.key(), bytes, pair.version());
       usage.versions += pair.version();
       if (pair.lease() != 0) usage.leases.insert(pair.lease());
     }
@@ -131,6 +159,32 @@ void TellHistory(Client* client, const Groups& groups) {
             "then returns free pages to the file system.");
 }
 
+Json FormatLargestKeysJson(const LargestKeys& largest) {
+  Json json = Json::array();
+  for (const LargestKeys::Entry& entry : largest.entries()) {
+    json.push_back({{"key", EncodeBase64(entry.key)},
+                    {"key_text", QuoteForTerminal(entry.key)},
+                    {"bytes", entry.bytes},
+                    {"version", entry.version}});
+  }
+  return json;
+}
+
+// It covers all groups, including those that --rows has cut off.
+void PrintLargestKeys(const Flags& flags, const Groups& groups) {
+  LargestKeys largest;
+  for (const auto& [prefix, usage] : groups) {
+    for (const LargestKeys::Entry& entry : usage.largest.entries()) largest.Add(entry.key, entry.bytes, entry.version);
+  }
+  if (largest.entries().empty()) return;
+  Table table({"LARGEST KEYS", "BYTES", "VERSIONS"});
+  for (const LargestKeys::Entry& entry : largest.entries()) {
+    table.Add({flags.hex ? HexBytes(entry.key) : QuoteForTerminal(entry.key), std::to_string(entry.bytes),
+               std::to_string(entry.version)});
+  }
+  Print(table.ToString());
+}
+
 int RunUsage(const Context& context, const UsageFlags& flags) {
   Client client(context);
   Groups groups;
@@ -159,7 +213,8 @@ int RunUsage(const Context& context, const UsageFlags& flags) {
                     {"versions", usage.versions},
                     {"leases", usage.leases.size()},
                     {"writes_per_second", std::strtod(rate, nullptr)},
-                    {"history_bytes", usage.history_bytes}});
+                    {"history_bytes", usage.history_bytes},
+                    {"largest_keys", FormatLargestKeysJson(usage.largest)}});
     const std::string shown = context.flags.hex ? HexBytes(prefix) : QuoteForTerminal(prefix);
     table.Add({prefix.empty() ? "(none)" : shown, std::to_string(usage.keys),
                std::to_string(usage.bytes), std::to_string(usage.versions),
@@ -169,6 +224,7 @@ int RunUsage(const Context& context, const UsageFlags& flags) {
     PrintJson(json);
   } else {
     Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
+    if (context.flags.wants_table(true)) PrintLargestKeys(context.flags, groups);
     if (context.flags.wants_table(true)) TellHistory(&client, groups);
   }
   return kOk;
@@ -188,7 +244,8 @@ void AddUsageCommand(Command* root, const Context* context) {
       ->Add("sample", &flags->sample, "Time to watch for writes. 0 skips the write rate.");
   usage->Explain(
       "BYTES counts the latest version of each key. VERSIONS counts the writes since each key was "
-      "created.\nHISTORY estimates the bytes of older versions, which a compaction removes. Rows are sorted by\nthe sum of BYTES and HISTORY.");
+      "created.\nHISTORY estimates the bytes of older versions, which a compaction removes. Rows are sorted by\nthe sum of BYTES and HISTORY."
+      "\nA second table lists the ten largest keys. With -w json, each row has its own ten in largest_keys.");
 }
 
 }  // namespace keyway::ctl

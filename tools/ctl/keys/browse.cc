@@ -77,6 +77,15 @@ void PrintEntryTable(const Flags& flags, const keywaypb::KeysResponse& all, bool
   Print(table.ToString());
 }
 
+// The list is present even if it is empty, and `next` is the value for --start.
+Json FormatEntriesJson(const keywaypb::KeysResponse& all) {
+  Json json = ToJson(all);
+  if (all.entries().empty()) json["entries"] = Json::array();
+  for (int i = 0; i < all.entries_size(); ++i) json["entries"][i]["key_text"] = QuoteForTerminal(all.entries(i).key());
+  if (!all.next().empty()) json["next"] = EncodeToken(all.next());
+  return json;
+}
+
 // Requests page after page until the prefix, the limit or the budget ends.
 template <typename Request>
 int PrintPages(const Context& context, const BrowseFlags& flags,
@@ -112,7 +121,7 @@ int PrintPages(const Context& context, const BrowseFlags& flags,
                  : all.mutable_entries()->MergeFrom(page.entries());
   } while (!request.start().empty() && entries_left > 0 && budget_left > 0 && std::ferror(stdout) == 0);
   all.set_next(request.start());
-  if (global.is_json()) PrintJson(ToJson(all));
+  if (global.is_json()) PrintJson(FormatEntriesJson(all));
   if (global.write_out == "protobuf") Print(all.SerializeAsString());
   if (global.write_out == "table") PrintEntryTable(global, all, !kIsSearch);
   if (std::fflush(stdout) != 0 || std::ferror(stdout) != 0) return Fail(kError, "cannot write to stdout");

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "absl/strings/str_replace.h"
 #include "backup/read/point_in_time.h"
 #include "etcd/times.pb.h"
 #include "keyway/abi.h"
@@ -15,6 +16,7 @@ constexpr Method<keywaypb::RevisionTimesRequest, keywaypb::RevisionTimesResponse
 // Clocks differ by this much, so a time that is slightly ahead means now.
 constexpr int64_t kFutureMsMax = 5000;
 constexpr uint64_t kUncertaintyUsMax = 1'000'000;
+constexpr size_t kTimesPerRequestMax = 100;
 
 // Returns the microseconds that ParsePointInTime() has cut off. A time without them includes its whole millisecond, so
 // the displayed time of a revision selects that revision.
@@ -28,13 +30,17 @@ uint64_t ReadMicroseconds(const std::string& text) {
 
 }  // namespace
 
-Fault ParsePastTime(const std::string& text, uint64_t* time_us) {
+std::string RenameTimeFlag(std::string_view message, std::string_view flag) {
+  return absl::StrReplaceAll(std::string(message), {{"--time", std::string(flag)}});
+}
+
+Fault ParsePastTime(const std::string& text, uint64_t* time_us, std::string_view flag) {
   const int64_t now_ms = ReadWallClockMs();
   int64_t time_ms = 0;
   if (const std::string error = ParsePointInTime(text, now_ms, &time_ms); !error.empty())
-    return {kBadArguments, error};
+    return {kBadArguments, RenameTimeFlag(error, flag)};
   if (time_ms > now_ms + kFutureMsMax) {
-    return {kBadArguments, "--time: " + FormatPointInTime(time_ms) + " is in the future. It is now " +
+    return {kBadArguments, std::string(flag) + ": " + FormatPointInTime(time_ms) + " is in the future. It is now " +
                                FormatPointInTime(now_ms) + ", so check the time zone"};
   }
   *time_us = (static_cast<uint64_t>(time_ms) * 1000) + ReadMicroseconds(text);
@@ -53,7 +59,7 @@ Fault FindPastRevision(Client* client, uint64_t time_us, bool is_local, PastRevi
     *out = {0, client->endpoint() + " keeps no times of revisions, because it runs etcd"};
     return {};
   }
-  *out = {response.revision(), ""};
+  *out = {response.revision(), "", response.oldest_us()};
   const uint64_t until_us = response.current_until_us();
   if (response.revision() == 0) {
     out->doubt = "the cluster knows no revision for " + FormatTimeUs(time_us);
@@ -63,6 +69,27 @@ Fault FindPastRevision(Client* client, uint64_t time_us, bool is_local, PastRevi
     out->doubt = "no reachable member knows the exact revision at " + FormatTimeUs(time_us) + ". Revision " +
                  std::to_string(response.revision()) + " may lack changes that were made " +
                  (until_us == 0 ? "before that time" : "after " + FormatTimeUs(until_us));
+  }
+  return {};
+}
+
+Fault ReadWriteTimes(Client* client, std::span<const int64_t> revisions, WriteTimes* times) {
+  while (!revisions.empty()) {
+    const std::span<const int64_t> batch = revisions.first(std::min(revisions.size(), kTimesPerRequestMax));
+    revisions = revisions.subspan(batch.size());
+    keywaypb::RevisionTimesRequest request;
+    request.mutable_revisions()->Add(batch.begin(), batch.end());
+    keywaypb::RevisionTimesResponse response;
+    if (const int code = client->Call(kRevisionTimes, request, &response); code != kOk) {
+      if (client->status().code == KW_UNIMPLEMENTED) return {};
+      return {code, client->ErrorWithSilentMembers()};
+    }
+    for (const keywaypb::RevisionTime& each : response.times()) {
+      if (each.latest_us() == 0) continue;
+      const bool is_exact = each.latest_us() <= each.earliest_us() + kUncertaintyUsMax;
+      WriteTime& time = (*times)[each.revision()];
+      if (is_exact || time.time_us == 0) time = {each.latest_us(), is_exact};
+    }
   }
   return {};
 }

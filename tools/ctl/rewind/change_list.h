@@ -24,7 +24,9 @@ struct KeyChange {
     int64_t lease = 0;
     int64_t create_revision = 0, version = 0;  // Only a restore keeps these.
     uint64_t value_bytes = 0;                  // It is also set if the value is left out.
+    uint64_t current_value_bytes = 0;          // Only a comparison sets this and `has_same_value`.
     Kind kind = kCreate;
+    bool has_same_value = false;
     bool frees_space = false;
     bool has_lost_lease = false;  // The earlier version had a lease that has ended.
   };

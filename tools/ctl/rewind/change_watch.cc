@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <utility>
 
 #include "rewind/key_pages.h"
 
@@ -22,6 +23,13 @@ ChangeWatch::ChangeWatch(Client* client, const std::string& prefix, int64_t revi
   create_.set_range_end(range.range_end());
   create_.set_start_revision(revision);
   if (!includes_puts) create_.add_filters(etcdserverpb::WatchCreateRequest::NOPUT);
+}
+
+ChangeWatch::ChangeWatch(Client* client, const std::string& key, int64_t revision,
+                         std::function<void(const mvccpb::Event&)> visit)
+    : client_(client), visit_(std::move(visit)) {
+  create_.set_key(key);
+  create_.set_start_revision(revision);
 }
 
 int ChangeWatch::CatchUp(int64_t revision, int64_t own_revision) {
@@ -49,7 +57,7 @@ int ChangeWatch::CatchUp(int64_t revision, int64_t own_revision) {
       }
       stream_->Send(request, false);
     } else if (response.compact_revision() != 0) {
-      is_compacted_ = true;
+      compact_revision_ = response.compact_revision();
       return Abandon({RpcStatus::kFailedPrecondition, "the history since the preview has been compacted"});
     } else if (response.canceled()) {
       // A member also cancels a running watch when it stops. Only the refusal of a new watch is final.
@@ -73,6 +81,10 @@ void ChangeWatch::Record(const etcdserverpb::WatchResponse& response, int64_t ow
   for (const mvccpb::Event& event : response.events()) {
     complete_revision = event.kv().mod_revision();
     if (complete_revision == own_revision) continue;
+    if (visit_) {
+      visit_(event);
+      continue;
+    }
     changes_[event.kv().key()] = {complete_revision, event.kv().lease(),
                                   event.type() == mvccpb::Event::DELETE};
   }

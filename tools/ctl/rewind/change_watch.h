@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <unordered_map>
@@ -23,6 +24,9 @@ class ChangeWatch {
   // Records the changes from `revision` on. The stream is opened by the first CatchUp(). While it stays open and
   // current, a compaction does not affect it.
   ChangeWatch(Client* client, const std::string& prefix, int64_t revision, bool includes_puts = false);
+  // Passes the changes of one key to `visit`, in order, instead of recording them.
+  ChangeWatch(Client* client, const std::string& key, int64_t revision,
+              std::function<void(const mvccpb::Event&)> visit);
 
   // Receives all changes up to `revision`, and ignores those of `own_revision`. It makes one attempt within
   // --command-timeout, and returns an exit code like Client::Call(). The client must be connected.
@@ -31,7 +35,9 @@ class ChangeWatch {
   [[nodiscard]] int64_t FindLastDeletion(const std::string& key) const;
   [[nodiscard]] const std::unordered_map<std::string, LastChange>& changes() const { return changes_; }
   // Returns whether a compaction has removed changes before they were received. CatchUp() then always fails.
-  [[nodiscard]] bool is_compacted() const { return is_compacted_; }
+  [[nodiscard]] bool is_compacted() const { return compact_revision_ != 0; }
+  // Returns the revision of that compaction, or 0.
+  [[nodiscard]] int64_t compact_revision() const { return compact_revision_; }
 
  private:
   void Record(const etcdserverpb::WatchResponse& response, int64_t own_revision);
@@ -42,7 +48,8 @@ class ChangeWatch {
   etcdserverpb::WatchCreateRequest create_;  // Its start revision is the first one that may be missing.
   std::unique_ptr<Rpc> stream_;
   std::unordered_map<std::string, LastChange> changes_;
-  bool is_compacted_ = false;
+  std::function<void(const mvccpb::Event&)> visit_;  // It may be empty.
+  int64_t compact_revision_ = 0;
 };
 
 }  // namespace keyway::ctl

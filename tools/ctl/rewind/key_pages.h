@@ -39,6 +39,11 @@ class KeyPages {
   Fault ReadNext(mvccpb::KeyValue* out);
   // Returns the store's revision when the last key, and the gap before it, were read.
   [[nodiscard]] int64_t page_revision() const { return page_.header().revision(); }
+  // Reads all further pages at the revision of the last one, and returns that revision.
+  int64_t PinRevision() {
+    request_.set_revision(page_revision());
+    return page_revision();
+  }
 
  private:
   Fault ReadPage();

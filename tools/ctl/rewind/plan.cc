@@ -35,6 +35,8 @@ class RewindPlanner {
     }
     if (maybe_earlier != nullptr) plan_->earlier_bytes += rest.size() + maybe_earlier->value().size();
     if (maybe_current != nullptr) plan_->current_bytes += rest.size() + maybe_current->value().size();
+    if (scope_.mode == RewindScope::Mode::kCompare)
+      return ListDifference(maybe_earlier, maybe_current, std::move(change));
     // Recreating a lock that was released would block all other clients.
     const bool is_released_lock =
         maybe_current == nullptr && IsLockKey(maybe_earlier->key(), maybe_earlier->lease());
@@ -57,6 +59,39 @@ class RewindPlanner {
   // The lease's holder relies on such a key, for example as a lock, and is not notified if the key changes.
   static bool HasLease(const mvccpb::KeyValue* maybe_current) {
     return maybe_current != nullptr && maybe_current->lease() != 0;
+  }
+
+  // The change has the kind of the write that would undo it. Its value is an event with both versions.
+  Fault ListDifference(const mvccpb::KeyValue* maybe_earlier, const mvccpb::KeyValue* maybe_current,
+                       KeyChange change) {
+    KeyChange::Head& head = change.head;
+    if (maybe_earlier != nullptr) ++plan_->earlier_keys;
+    // This key was last written before the requested time, even if the backup is too old to have that write.
+    if (maybe_current != nullptr && maybe_current->mod_revision() <= scope_.missed_revision) {
+      ++plan_->unchanged_keys;
+      return {};
+    }
+    head.kind = maybe_current == nullptr ? KeyChange::kCreate : KeyChange::kDelete;
+    if (maybe_earlier != nullptr && maybe_current != nullptr) {
+      head.kind = KeyChange::kChange;
+      head.has_same_value = maybe_earlier->value() == maybe_current->value();
+      if (head.has_same_value && maybe_earlier->lease() == maybe_current->lease()) {
+        ++plan_->unchanged_keys;
+        if (maybe_earlier->mod_revision() != maybe_current->mod_revision()) ++plan_->rewritten_keys;
+        return {};
+      }
+    }
+    mvccpb::Event versions;
+    if (maybe_earlier != nullptr) *versions.mutable_prev_kv() = *maybe_earlier;
+    if (maybe_current != nullptr) *versions.mutable_kv() = *maybe_current;
+    head.value_bytes = versions.prev_kv().value().size();
+    head.current_value_bytes = versions.kv().value().size();
+    if (!scope_.keeps_values) {
+      versions.mutable_prev_kv()->clear_value();
+      versions.mutable_kv()->clear_value();
+    }
+    change.value = versions.SerializeAsString();
+    return plan_->changes.Add(change);
   }
 
   // A restore ends all leases, so a leased key is left to expire. It is replaced only if the earlier state has it
@@ -159,6 +194,13 @@ class RewindPlanner {
 
 }  // namespace
 
+KeyDifference DecodeDifference(const KeyChange& change) {
+  mvccpb::Event versions;
+  std::ignore = versions.ParseFromString(change.value);  // ListDifference() has written it.
+  return {std::move(*versions.mutable_prev_kv()), std::move(*versions.mutable_kv()), change.head.value_bytes,
+          change.head.current_value_bytes, change.head.has_same_value};
+}
+
 Fault PlanRestoredKey(const RewindScope& scope, const mvccpb::KeyValue* maybe_earlier,
                       const mvccpb::KeyValue* maybe_current, RewindPlan* plan) {
   const std::string& key = (maybe_earlier != nullptr ? maybe_earlier : maybe_current)->key();
@@ -174,6 +216,7 @@ Fault PlanRewind(Client* client, const RewindScope& scope, const KeyReader& read
   mvccpb::KeyValue current;
   Fault fault = read_earlier(&earlier);
   if (fault.code == kOk) fault = pages.ReadNext(&current);
+  if (scope.mode == RewindScope::Mode::kCompare) plan->current_revision = pages.PinRevision();
   while (fault.code == kOk && !(earlier.key().empty() && current.key().empty())) {
     bool has_earlier = !earlier.key().empty();
     bool has_current = !current.key().empty();

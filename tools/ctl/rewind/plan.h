@@ -17,11 +17,13 @@
 namespace keyway::ctl {
 
 struct RewindScope {
-  // A rewind writes as a client does. The other two also return create_revision and version, and need a closed cluster.
+  // A rewind writes as a client does. A restore and an abort also return create_revision and version, and need a closed
+  // cluster.
   enum class Mode : uint8_t {
     kRewind,
     kRestore,  // Keys under another lease stay. The plan has no values, because the backup has them.
     kAbort,    // Every key returns.
+    kCompare,  // The plan lists every difference, whatever the leases are, and is never written. See DecodeDifference().
   };
 
   Mode mode = Mode::kRewind;
@@ -32,6 +34,7 @@ struct RewindScope {
   bool returns_locks = false;
   // A key whose lease has ended is written without one, instead of being skipped.
   bool detaches_leases = false;
+  bool keeps_values = false;  // This applies only to kCompare.
   // If the earlier keys are older than requested, this is the requested revision. Otherwise it is 0.
   int64_t missed_revision = 0;
   PrefixRules closed_prefixes;  // No change is planned inside them.
@@ -43,10 +46,21 @@ struct RewindPlan {
   uint64_t unchanged_keys = 0;  // Those of them that need no write.
   uint64_t lost_leases = 0;     // Those of them whose lease has ended.
   uint64_t kept_keys = 0;  // Keys that existed at `missed_revision`, and that the older state must not undo.
+  // Only kCompare sets these two. The rewritten keys are the unchanged ones that have been written in between.
+  uint64_t rewritten_keys = 0;
+  int64_t current_revision = 0;
   uint64_t earlier_bytes = 0, current_bytes = 0;  // The sizes of the selected keys and values in both states.
   std::set<std::string> closed_prefixes;          // Those that have a selected key in either state.
   std::set<std::string> found_namespaces;  // The selected namespaces whose own key exists in either state.
 };
+
+// One change of a plan in the mode kCompare. A version that does not exist has no key.
+struct KeyDifference {
+  mvccpb::KeyValue earlier, current;
+  uint64_t earlier_bytes = 0, current_bytes = 0;  // The sizes of the values, even if those are left out.
+  bool has_same_value = false;                    // Only the lease differs.
+};
+KeyDifference DecodeDifference(const KeyChange& change);
 
 // Sets its argument to the next key in ascending order, or clears it at the end.
 using KeyReader = std::function<Fault(mvccpb::KeyValue*)>;

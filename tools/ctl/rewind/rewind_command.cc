@@ -1,11 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // rewind: returns a prefix to its state at an earlier time or revision.
-#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <cstdio>
-#include <filesystem>
 #include <memory>
 #include <optional>
 #include <set>
@@ -14,15 +12,15 @@
 #include <utility>
 #include <vector>
 
-#include "backup/read/backup_keys.h"
 #include "backup/read/point_in_time.h"
 #include "commands.h"
 #include "keys/past_revision.h"
 #include "offline/master_keys.h"
-#include "output/progress.h"
 #include "output/quoting.h"
+#include "output/result.h"
 #include "output/show.h"
 #include "rewind/change_writer.h"
+#include "rewind/earlier_state.h"
 #include "rewind/key_pages.h"
 #include "rewind/plan.h"
 #include "rewind/preview.h"
@@ -36,15 +34,11 @@ constexpr std::chrono::seconds kKubernetesSettleTime(3);
 
 struct RewindFlags {
   RewindScope scope;
-  std::string time, from, history, s3_endpoint, config_file, ended_leases = "skip";
-  int64_t revision = 0;
+  PastFlags past;
+  std::string ended_leases = "skip";
   bool is_confirmed = false, is_dry_run = false, allows_clear_text = false;
   Command* command = nullptr;
 };
-
-std::string NamePrefix(const std::string& prefix) {
-  return prefix.empty() ? "the whole key space" : QuoteForTerminal(prefix);
-}
 
 Fault CompleteNamespaceScope(RewindScope* scope) {
   const std::vector<std::string>& names = scope->selection.kubernetes_namespaces;
@@ -62,17 +56,10 @@ Fault CompleteNamespaceScope(RewindScope* scope) {
 Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
   Command& command = *flags->command;
   RewindScope& scope = flags->scope;
-  if (const std::string error = CheckTimeIsWhole(flags->time, arguments); !error.empty())
-    return {kBadArguments, error};
+  if (Fault fault = flags->past.Check(&command, arguments, /*needs_point=*/true); fault.code != kOk) return fault;
   if (arguments.size() != 1) {
     return {kBadArguments, "rewind needs one argument, the prefix. Put a --match pattern in quotes"};
   }
-  if (command.IsSet("time") == command.IsSet("revision"))
-    return {kBadArguments, "specify either --time or --revision"};
-  if (command.IsSet("revision") && flags->revision < 1)
-    return {kBadArguments, "--revision must be at least 1"};
-  if (command.IsSet("from") && flags->from.empty()) return {kBadArguments, "--from needs a folder or a URL"};
-  if (!flags->history.empty() && flags->from.empty()) return {kBadArguments, "--history needs --from"};
   if (flags->ended_leases != "skip" && flags->ended_leases != "detach") {
     return {kBadArguments, "--ended-leases must be skip or detach, not " + Quoted(flags->ended_leases)};
   }
@@ -96,7 +83,7 @@ Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
 // One run of the command.
 class Rewinder {
  public:
-  Rewinder(const Context& context, RewindFlags flags) : client_(context), flags_(std::move(flags)) {}
+  Rewinder(const Context& context, RewindFlags flags) : client_(context), flags_(std::move(flags)), earlier_(&client_, flags_.past) {}
 
   int Run() {
     Fault fault = MakePlan();
@@ -113,7 +100,8 @@ class Rewinder {
       if (fault.code != kOk) return Fail(fault.code, fault.text);
       fault = Write();
     }
-    if (client_.context().flags.is_json()) PrintSummaryJson();
+    RecordChange(CountWrites(result_.written) != 0);
+    AddSummaryToResult();
     std::fflush(stdout);
     return fault.code == kOk ? kOk : Fail(fault.code, fault.text);
   }
@@ -122,134 +110,19 @@ class Rewinder {
   void Say(const std::string& line) const { SayLine(client_.context(), line); }
 
   Fault ReadHeader(RetryPolicy policy) {
-    etcdserverpb::RangeRequest request = MakePrefixRange(flags_.scope.to_prefix);
-    request.set_count_only(true);
-    etcdserverpb::RangeResponse now;
-    if (const int code = client_.Call(kRange, request, &now, &policy); code != kOk) {
-      if (IsClosedPrefixRefusal(client_.status())) {
-        return {code, "cannot rewind " + NamePrefix(flags_.scope.to_prefix) + ": " + client_.status().text};
-      }
-      return {code,
-              "cannot read " + NamePrefix(flags_.scope.to_prefix) + ": " + client_.ErrorWithSilentMembers()};
-    }
-    header_ = now.header();
-    return {};
+    return CheckReadable(&client_, MakePrefixRange(flags_.scope.to_prefix), NamePrefix(flags_.scope.to_prefix),
+                         "rewind", policy, &header_);
   }
 
   Fault MakePlan() {
-    PastRevision past = {flags_.revision, ""};
-    if (flags_.revision == 0) {
-      Fault fault = ParsePastTime(flags_.time, &time_us_);
-      if (fault.code == kOk) fault = FindPastRevision(&client_, time_us_, /*is_local=*/false, &past);
-      if (fault.code != kOk) return fault;
-    }
-    // Backups have no permissions of their own, so this also checks that the caller may read the destination.
+    if (Fault fault = earlier_.FindRevision(); fault.code != kOk) return fault;
     if (Fault fault = ReadHeader(RetryPolicy::Repeatable()); fault.code != kOk) return fault;
     flags_.scope.closed_prefixes = ReadPrefixRules(&client_);
     deletions_.emplace(&client_, flags_.scope.to_prefix, header_.revision());
     // An early start protects the watch from compactions. If it fails, the writer tries again and reports the error.
     if (!flags_.is_dry_run && client_.Connect() == kOk) deletions_->CatchUp(header_.revision());
-
-    if (!flags_.history.empty()) return PlanFromBackups(past);
-    // After a restore, the store can have the same revision as a named file, with other data.
-    std::error_code unused;
-    const bool is_file =
-        std::filesystem::is_regular_file(flags_.from, unused) || flags_.from.ends_with(".db");
-    if (flags_.revision != 0 && is_file) {
-      const Fault fault = PlanFromBackups(past);
-      if (fault.code == kOk || is_from_backups_) return fault;
-      std::fprintf(stderr, "Warning: %s. Trying the store's history instead.\n", fault.text.c_str());
-    }
-
-    std::string reason = past.doubt;
-    if (past.revision != 0) {
-      KeyPages pages(&client_, flags_.scope.prefix, past.revision, /*keys_only=*/false);
-      Fault fault = PlanRewind(
-          &client_, flags_.scope, [&](mvccpb::KeyValue* out) { return pages.ReadNext(out); }, &plan_);
-      revision_ = past.revision;
-      if (fault.code == kOk && !past.doubt.empty()) {
-        return {kError, past.doubt + ". To use that revision anyway, replace --time with --revision " +
-                            std::to_string(past.revision)};
-      }
-      const uint32_t detail = fault.code == kOk ? uint32_t{KW_DETAIL_NONE} : client_.status().detail();
-      if (detail != KW_DETAIL_COMPACTED && detail != KW_DETAIL_FUTURE_REVISION) return fault;
-      reason = "revision " + std::to_string(past.revision) +
-               (detail == KW_DETAIL_COMPACTED
-                    ? " has been compacted"
-                    : " does not exist: the cluster is at " + std::to_string(header_.revision()));
-    }
-    if (flags_.from.empty()) return {kError, reason + ". To use the backups, add --from FOLDER_OR_URL"};
-    return PlanFromBackups(past);
-  }
-
-  // Backups of any other history must never reach the live cluster, unless the user names that history.
-  Fault FindHistories(std::vector<HistoryLimit>* histories) {
-    if (!flags_.history.empty()) {
-      const std::string error = ParseHexId(flags_.history, &histories->emplace_back().id);
-      return error.empty() ? Fault{} : Fault{kBadArguments, "--history: " + error};
-    }
-    etcdserverpb::StatusRequest request;
-    request.set_withhistory(true);
-    etcdserverpb::StatusResponse status;
-    if (const int code = client_.Call(kStatus, request, &status); code != kOk) return {code, client_.error()};
-    *histories = ListHistoryLimits(DecodeHistory(status.history()), header_.cluster_id());
-    return {};
-  }
-
-  Fault PlanFromBackups(const PastRevision& past) {
-    const etcdserverpb::RangeRequest range = MakePrefixRange(flags_.scope.prefix);
-    BackupKeys::Query query = {{flags_.from}, flags_.s3_endpoint, range.key(), range.range_end()};
-    query.target.revision = past.revision;
-    if (Fault fault = FindHistories(&query.target.histories); fault.code != kOk) return fault;
-    Progress progress;
-    query.on_progress = progress.MakeCallback();
-    auto keys = std::make_unique<BackupKeys>();
-    // The cluster's own revision for a time is more precise than the time of a scheduled backup.
-    const bool has_revision =
-        past.revision != 0 && past.doubt.empty() && (time_us_ == 0 || flags_.history.empty());
-    absl::Status status = has_revision ? keys->Open(query) : absl::OkStatus();
-    if (time_us_ != 0 && (!has_revision || !status.ok())) {
-      query.target.revision = 0;
-      query.target.time_ms = static_cast<int64_t>(time_us_ / 1000);
-      keys = std::make_unique<BackupKeys>();
-      status = keys->Open(query);
-    }
-    progress.Hide();
-    if (!status.ok()) return {kError, MessageOf(status)};
-    // If the cluster had already forked by that time, its ancestor's later writes were never part of it.
-    const auto limit = std::ranges::find(query.target.histories, keys->history(), &HistoryLimit::id);
-    if (limit != query.target.histories.end() &&
-        std::min(past.revision, keys->revision()) > limit->last_revision) {
-      return {kError, flags_.from +
-                          " has no backup of this cluster's history for that time. It has history " +
-                          HexId(limit->id) + ", which this cluster left at revision " +
-                          std::to_string(limit->last_revision) +
-                          ". To use that history's later changes, add --history " + HexId(limit->id)};
-    }
-    is_from_backups_ = true;
-    if (!flags_.allows_clear_text && !flags_.is_dry_run) {
-      status = CheckCopyStaysEncrypted(keys->is_encrypted(), "the source of " + flags_.from,
-                                       client_.context(), client_.endpoint());
-      if (!status.ok()) return {kError, MessageOf(status)};
-    }
-    RewindScope scope = flags_.scope;
-    if (keys->cluster_id() != 0 && keys->cluster_id() != header_.cluster_id()) {
-      std::fprintf(stderr, "Warning: the backups are of cluster %s, and this is cluster %s.\n",
-                   HexId(keys->cluster_id()).c_str(), HexId(header_.cluster_id()).c_str());
-    } else if (keys->revision() < past.revision) {
-      scope.missed_revision = past.revision;
-      std::fprintf(
-          stderr,
-          "Warning: the backups lack the changes of revisions %s to %s, which are before that time.\n",
-          std::to_string(keys->revision() + 1).c_str(), std::to_string(past.revision).c_str());
-    }
-    revision_ = keys->revision();
-    plan_ = RewindPlan();
-    const auto read = [&](mvccpb::KeyValue* out) {
-      if (!keys->ReadNext(out)) out->Clear();
-      return Fault{keys->error().empty() ? kOk : kError, keys->error()};
-    };
-    return PlanRewind(&client_, scope, read, &plan_);
+    const bool keeps_encryption = !flags_.allows_clear_text && !flags_.is_dry_run;
+    return earlier_.MakePlan(flags_.scope, header_, keeps_encryption, &plan_);
   }
 
   // Under any other prefix than the API server's, the segments of a key mean something else.
@@ -258,7 +131,7 @@ class Rewinder {
       if (plan_.found_namespaces.contains(name)) continue;
       return {kError,
               "the key " + QuoteForTerminal(flags_.scope.prefix + "namespaces/" + name) +
-                  " exists neither now nor at revision " + std::to_string(revision_) +
+                  " exists neither now nor at revision " + std::to_string(earlier_.revision()) +
                   ". Check the name and the time. The prefix must be kube-apiserver's --etcd-prefix, which "
                   "is /registry/ by default"};
     }
@@ -280,9 +153,9 @@ class Rewinder {
 
   [[nodiscard]] Fault PrintPreview() const {
     const RewindScope& scope = flags_.scope;
-    Say("Rewind " + NamePrefix(scope.prefix) + " to revision " + std::to_string(revision_) +
-        (time_us_ == 0 ? "" : " (" + FormatTimeUs(time_us_) + ")") +
-        (is_from_backups_ ? " from the backups" : " from the store's history") +
+    Say("Rewind " + NamePrefix(scope.prefix) + " to revision " + std::to_string(earlier_.revision()) +
+        (earlier_.time_us() == 0 ? "" : " (" + FormatTimeUs(earlier_.time_us()) + ")") +
+        (earlier_.is_from_backups() ? " from the backups" : " from the store's history") +
         (scope.to_prefix == scope.prefix ? ":" : ", writing to " + NamePrefix(scope.to_prefix) + ":"));
     // These keys are all listed, so they come first and cannot push the changes off the screen.
     Fault fault = PrintLeasedKeys();
@@ -339,9 +212,9 @@ class Rewinder {
     }
     // An age would mean a later time in the next run. A revision of the backups may also exist in a newer history.
     std::string repeat = "the command again";
-    if (time_us_ != 0) {
-      repeat += is_from_backups_ ? " with --time " + FormatTimeUs(time_us_)
-                                 : " with --revision " + std::to_string(revision_) + " instead of --time";
+    if (earlier_.time_us() != 0) {
+      repeat += earlier_.is_from_backups() ? " with --time " + FormatTimeUs(earlier_.time_us())
+                                 : " with --revision " + std::to_string(earlier_.revision()) + " instead of --time";
     }
     if (fault.code != kOk)
       return {fault.code, fault.text + ". The rewind is incomplete. To finish it, run " + repeat};
@@ -373,11 +246,12 @@ class Rewinder {
                         " again. Stop kube-controller-manager, and run " + repeat};
   }
 
-  void PrintSummaryJson() const {
+  void AddSummaryToResult() const {
     std::set<std::string> closed = plan_.closed_prefixes;
     closed.insert(result_.closed_prefixes.begin(), result_.closed_prefixes.end());
-    PrintJson({{"revision", revision_},
-               {"source", is_from_backups_ ? "backups" : "history"},
+    AddToResult({{"dry_run", flags_.is_dry_run},
+{"revision", earlier_.revision()},
+               {"source", earlier_.is_from_backups() ? "backups" : "history"},
                {"previous_revision", header_.revision()},
                {"planned", FormatCountsJson(plan_.changes.counts())},
                {"written", FormatCountsJson(result_.written)},
@@ -391,9 +265,7 @@ class Rewinder {
 
   Client client_;
   RewindFlags flags_;
-  uint64_t time_us_ = 0;  // It is 0 with --revision.
-  int64_t revision_ = 0;
-  bool is_from_backups_ = false;
+  EarlierState earlier_;
   etcdserverpb::ResponseHeader header_;  // The cluster before the rewind.
   std::optional<ChangeWatch> deletions_;
   RewindPlan plan_;
@@ -405,7 +277,7 @@ int RunRewind(const Context& context, RewindFlags flags, const Arguments& argume
     return Fail(fault.code, fault.text);
   if (context.flags.write_out == "fields" || context.flags.write_out == "protobuf")
     return FailForm(context.flags);
-  UseKeysOfConfig(flags.config_file);
+  UseKeysOfConfig(flags.past.config_file);
   return Rewinder(context, std::move(flags)).Run();
 }
 
@@ -427,16 +299,11 @@ void AddRewindCommand(Command* root, const Context* context) {
       "preview is left\n"
       "alone and reported, and the exit code is then 1. A key that has a live lease, such as a lock, is\n"
       "skipped and reported.");
-  command->Add("time", &flags->time, "Rewind to this time. " + std::string(kTimeHelp))
-      ->Add("revision", &flags->revision, "Rewind to this revision.")
-      ->Add("history", &flags->history,
-            "Read this history's backups in --from. The default is the cluster's own history and its "
-            "ancestors.")
-      ->Add("from", &flags->from,
-            "Folder or s3://BUCKET/FOLDER with backups, used if the store no longer has the history. With "
-            "--revision, a single backup file takes precedence over the store.")
-      ->Add("config", &flags->config_file,
-            "A member's configuration file, whose master keys decrypt the backups in --from.")
+  command->SetOutput(Command::Output::kResult);
+  command->Add("time", &flags->past.time, "Rewind to this time. " + std::string(kTimeHelp))
+      ->Add("revision", &flags->past.revision, "Rewind to this revision.");
+  flags->past.AddBackupFlags(command, "With --revision, a single backup file takes precedence over the store.");
+  command
       ->Add("missing-only", &flags->scope.is_missing_only,
             "Only create keys that are missing. Change and delete nothing.")
       ->Add("match", &flags->scope.selection.patterns,
@@ -454,8 +321,6 @@ void AddRewindCommand(Command* root, const Context* context) {
       ->OfferValues({"skip", "detach"})
       ->Add("dry-run", &flags->is_dry_run, "List all changes, and write nothing.")
       ->Add("yes,y", &flags->is_confirmed, "Write without asking.");
-  AddS3Flag(command, &flags->s3_endpoint);
-  AddKeyFileFlag(command, "Decrypt the backups in --from.");
   AddClearTextFlag(command, &flags->allows_clear_text);
 }
 
