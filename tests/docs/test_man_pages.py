@@ -36,6 +36,7 @@ keywayctl put greeting hello
 keywayctl get greeting
 printf 'value("greeting") = "hello"\\n\\nput a 1\\n\\nput b 1\\n\\n' | keywayctl txn
 keywayctl ls; keywayctl find greet
+keywayctl diff greet --revision 1; keywayctl history greeting
 shows /ui/ keywayctl console --listen=127.0.0.1:0
 keywayctl del a
 shows hello keywayctl watch greeting --rev=1

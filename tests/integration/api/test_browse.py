@@ -214,5 +214,8 @@ def test_keywayctl_lists_and_finds_with_hostile_names_quoted(make_cluster):
     first = run_ctl(node, "find", "/d/", "--budget=1")
     token = re.search(r"--start=\w+", first.stderr)[0]
     assert (first.stdout, run_ctl(node, "find", "/d/", token).stdout) == ("/d/1\n", "/d/2\n")
+    page = json.loads(run_ctl(node, "find", "/d/", "--budget=1", "-w", "json").stdout)
+    assert (page["entries"][0]["key_text"], f"--start={page['next']}") == ("/d/1", token)
+    assert json.loads(run_ctl(node, "find", "absent", "-w", "json").stdout)["entries"] == []
     for arguments in (("find",), ("find", "x", "--in=all"), ("ls", "--limit=-1"), ("ls", "--start=zz")):
         run_ctl(node, *arguments, code=128)

@@ -69,17 +69,20 @@ def test_it_shows_the_changes_asks_and_touches_only_the_prefix(node):
         r'  create  "/a/deleted\x00\xff\x0a"',
         "  delete  /a/new",
         "1 to create, 1 to change, 1 to delete, 1 unchanged.",
+        "Result: not applied",
     ]
     assert "--yes" in refused.stderr
     run_ctl(node, "rewind", "/a/", "--time", time, input="n\n", code=1)
-    run_ctl(node, "rewind", "/a/", "--time", time, "--dry-run", "--yes")
+    dry_run = json.loads(run_ctl(node, "rewind", "/a/", "--time", time, "--dry-run", "-y", "-w", "json").stdout)
+    assert (dry_run["result"], dry_run["dry_run"], dry_run["planned"]["create"]) == ("unchanged", True, 1)
     assert node.client.revision() == revision
 
-    run_ctl(node, "rewind", "/a/", "--time", time, input="y\n")
+    assert run_ctl(node, "rewind", "/a/", "--time", time, input="y\n").stdout.endswith("\nResult: changed\n")
     assert read_prefix(node, b"/") == {**before, b"/b": b"2"}
-    assert "nothing to write" in run_ctl(node, "rewind", "/a/", "--time", time).stdout
+    assert "nothing to write.\nResult: unchanged" in run_ctl(node, "rewind", "/a/", "--time", time).stdout
 
     undone = json.loads(run_ctl(node, "rewind", "", "--revision", revision, "-y", "-w", "json").stdout)
+    assert (undone["result"], undone["dry_run"]) == ("changed", False)
     assert undone["written"] == {"create": 1, "change": 1, "delete": 1}
     assert read_prefix(node, b"/") == {b"/a/changed": b"2", b"/a/new": b"2", b"/a/same": b"", b"/b": b"2"}
 
@@ -205,7 +208,7 @@ def test_the_printed_undo_restores_what_was_replaced_and_nothing_else(node):
         put_all(node, {b"/a/it's late": b"late"})
         output = process.communicate("y\n")[0]
     put_all(node, {b"/a/other": b"later"})
-    undo = shlex.split(output.partition("To undo it, run: keywayctl ")[2])
+    undo = shlex.split(output.partition("To undo it, run: keywayctl ")[2].splitlines()[0])
     run_ctl(node, *undo, input="y\n")
     expected = {b"/a/it's": b"new", b"/a/it's new": b"new", b"/a/it's late": b"late", b"/a/other": b"later"}
     assert read_prefix(node, b"/a/") == expected

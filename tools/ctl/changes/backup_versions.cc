@@ -20,12 +20,14 @@ namespace {
 class StepTimeReader final : public continuous::StepVisitor {
  public:
   // `revisions` ascend, and must outlive this object.
-  StepTimeReader(std::span<const int64_t> revisions, WriteTimes* times) : revisions_(revisions), times_(times) {}
+  StepTimeReader(std::span<const int64_t> revisions, WriteTimes* times)
+      : revisions_(revisions), times_(times) {}
 
   bool BeginStep(const continuous::Step& step) override {
     for (; !revisions_.empty() && revisions_.front() <= step.revision; revisions_ = revisions_.subspan(1)) {
       const int64_t revision = revisions_.front();
-      const auto entry = std::ranges::lower_bound(step.times, revision, {}, &continuous::RevisionTime::revision);
+      const auto entry =
+          std::ranges::lower_bound(step.times, revision, {}, &continuous::RevisionTime::revision);
       if (revision <= step.after_revision || entry == step.times.end()) continue;
       const bool is_repeated = entry + 1 != step.times.end() && entry[1].revision == entry->revision;
       (*times_)[revision] = {static_cast<uint64_t>(entry->time_ms) * 1000, !is_repeated};
@@ -40,8 +42,8 @@ class StepTimeReader final : public continuous::StepVisitor {
 
 class BackupVersionReader {
  public:
-  BackupVersionReader(const PastFlags& flags, const std::string& key, bool keeps_values, KeyVersions* versions,
-                      BackupFindings* findings)
+  BackupVersionReader(const PastFlags& flags, const std::string& key, bool keeps_values,
+                      KeyVersions* versions, BackupFindings* findings)
       : flags_(flags), key_(key), keeps_values_(keeps_values), versions_(versions), findings_(findings) {}
 
   Fault Run(Client* client, uint64_t cluster_id) {
@@ -69,7 +71,8 @@ class BackupVersionReader {
     target_.revision = revision;
     found_ = std::make_unique<FoundBackup>();
     return FindBackup({flags_.from}, target_,
-                      {.s3_endpoint = flags_.s3_endpoint, .on_progress = progress_.MakeCallback()}, found_.get());
+                      {.s3_endpoint = flags_.s3_endpoint, .on_progress = progress_.MakeCallback()},
+                      found_.get());
   }
 
   // If no backup has the unread revision, the newest state before it is the end of a chain or of an ancestor.
@@ -115,13 +118,15 @@ class BackupVersionReader {
       mvccpb::KeyValue pair;
       pair.set_key(key_);
       if (!record.is_tombstone)
-        is_valid = pair.ParseFromArray(record.value.data(), static_cast<int>(record.value.size())) && is_valid;
+        is_valid =
+            pair.ParseFromArray(record.value.data(), static_cast<int>(record.value.size())) && is_valid;
       pair.set_mod_revision(record.revision);
       run.Add(std::move(pair));
       if (record.revision > state.last_file().summary().end()) dated_revisions.push_back(record.revision);
     });
     if (!status.ok()) return status;
-    if (!is_valid) return absl::DataLossError(state.first_path() + " or a later backup has an invalid record");
+    if (!is_valid)
+      return absl::DataLossError(state.first_path() + " or a later backup has an invalid record");
     if (const Fault fault = run.Finish(); fault.code != kOk) return absl::UnavailableError(fault.text);
     if (!dated_revisions.empty() && found_->maybe_chain != nullptr) {
       StepTimeReader reader(dated_revisions, &findings_->times);

@@ -42,7 +42,8 @@ std::string EncodeWireField(int number, const std::string& body) {
 }
 
 std::string EncodeCoreObject(const std::string& kind, const std::string& fields) {
-  return "k8s\0"s + EncodeWireField(1, EncodeWireField(1, "v1") + EncodeWireField(2, kind)) + EncodeWireField(2, fields);
+  return "k8s\0"s + EncodeWireField(1, EncodeWireField(1, "v1") + EncodeWireField(2, kind)) +
+         EncodeWireField(2, fields);
 }
 
 ViewLines ViewDifference(const std::string& before, const std::string& after) {
@@ -53,8 +54,9 @@ TEST(Secrets, FollowTheTableThatTheConsoleFollows) {
   const nlohmann::json cases = ReadSecretCases();
   ASSERT_GT(cases["rows"].size(), 20U);
   for (const nlohmann::json& row : cases["rows"]) {
-    EXPECT_EQ(IsSecretVersion(row["key"].get<std::string>(), DecodeLatin1(row["value"]), cases["secret_prefixes"]),
-              row["secret"].get<bool>())
+    EXPECT_EQ(
+        IsSecretVersion(row["key"].get<std::string>(), DecodeLatin1(row["value"]), cases["secret_prefixes"]),
+        row["secret"].get<bool>())
         << row["name"];
   }
 }
@@ -66,7 +68,8 @@ TEST(Secrets, HaveTheDefaultPrefixOfTheConsole) {
 }
 
 TEST(Secrets, StayMaskedIfTheyAreTooLargeToDecode) {
-  const std::string value = std::format(R"({{"apiVersion":"v1","data":"{}","kind":"Secret"}})", std::string(5 << 20, 'x'));
+  const std::string value =
+      std::format(R"({{"apiVersion":"v1","data":"{}","kind":"Secret"}})", std::string(5 << 20, 'x'));
   EXPECT_TRUE(IsSecretVersion("/app/a", value, {}));
 }
 
@@ -77,11 +80,13 @@ TEST(LineDiff, YieldsBothTextsWithTheFewestEdits) {
   for (int round = 0; round < 300; ++round) {
     ViewLines before(random() % 12);
     ViewLines after(random() % 12);
-    for (ViewLines* text : {&before, &after}) std::ranges::generate(*text, [&] { return std::to_string(random() % 3); });
+    for (ViewLines* text : {&before, &after})
+      std::ranges::generate(*text, [&] { return std::to_string(random() % 3); });
     std::vector common(before.size() + 1, std::vector<size_t>(after.size() + 1));
     for (size_t i = 0; i < before.size(); ++i) {
       for (size_t j = 0; j < after.size(); ++j)
-        common[i + 1][j + 1] = before[i] == after[j] ? common[i][j] + 1 : std::max(common[i][j + 1], common[i + 1][j]);
+        common[i + 1][j + 1] =
+            before[i] == after[j] ? common[i][j] + 1 : std::max(common[i][j + 1], common[i + 1][j]);
     }
     ViewLines old_side;
     ViewLines new_side;
@@ -105,20 +110,24 @@ TEST(ValueDifference, ShowsTextWithContextAndWithoutControlCharacters) {
 }
 
 TEST(ValueDifference, ShowsTheChangedFieldsOfJson) {
-  EXPECT_EQ(ViewDifference(R"({"a":{"b":[1,1.50]},"c":"x\ny","d":1})", R"({"a":{"b":[1,"1.50"]},"c":"x\nz","d":1})"),
+  EXPECT_EQ(ViewDifference(R"({"a":{"b":[1,1.50]},"c":"x\ny","d":1})",
+                           R"({"a":{"b":[1,"1.50"]},"c":"x\nz","d":1})"),
             (ViewLines{"- a.b[1]: 1.50", R"(+ a.b[1]: "1.50")", "- c| y", "+ c| z"}));
   EXPECT_EQ(ViewDifference(R"({"a":1})", R"({"a": 1})"), (ViewLines{R"(- {"a":1})", R"(+ {"a": 1})"}));
 }
 
 TEST(ValueDifference, NamesTheFieldsOfKubernetesObjects) {
-  const std::string metadata = EncodeWireField(1, "web") + EncodeWireField(2, "") + EncodeWireField(8, "\x08\xd0\xf0\xc6\xb2\x06") +
+  const std::string metadata = EncodeWireField(1, "web") + EncodeWireField(2, "") +
+                               EncodeWireField(8, "\x08\xd0\xf0\xc6\xb2\x06") +
                                EncodeWireField(11, EncodeWireField(1, "app") + EncodeWireField(2, "shop"));
   const std::string spec = EncodeWireField(2, EncodeWireField(2, "nginx"));
-  const std::string pod = EncodeCoreObject("Pod", EncodeWireField(1, metadata) + EncodeWireField(2, spec) + "\x78\x07");
-  EXPECT_EQ(FormatValueDifference(std::nullopt, pod, false),
-            (ViewLines{R"(+ apiVersion: "v1")", R"(+ kind: "Pod")", R"(+ metadata.name: "web")",
-                       "+ metadata.creationTimestamp: 2024-05-25T10:07:12Z", R"(+ metadata.labels.app: "shop")",
-                       R"(+ spec.containers[0].image: "nginx")", "+ 15: 7"}));
+  const std::string pod =
+      EncodeCoreObject("Pod", EncodeWireField(1, metadata) + EncodeWireField(2, spec) + "\x78\x07");
+  EXPECT_EQ(
+      FormatValueDifference(std::nullopt, pod, false),
+      (ViewLines{R"(+ apiVersion: "v1")", R"(+ kind: "Pod")", R"(+ metadata.name: "web")",
+                 "+ metadata.creationTimestamp: 2024-05-25T10:07:12Z", R"(+ metadata.labels.app: "shop")",
+                 R"(+ spec.containers[0].image: "nginx")", "+ 15: 7"}));
   EXPECT_EQ(ViewDifference("\xd9\xd9\xf7\xa1\x41n\x20", "\xd9\xd9\xf7\xbf\x41n\x9f\xf9\x3c\x00\xf5\xff\xff"s),
             (ViewLines{"- n: -1", "+ n[0]: 1", "+ n[1]: true"}));
   EXPECT_EQ(ViewDifference("k8s:enc:aescbc:v1:k:\xff", "k8s:enc:aescbc:v1:k:\xfe"),
@@ -126,8 +135,8 @@ TEST(ValueDifference, NamesTheFieldsOfKubernetesObjects) {
 }
 
 TEST(ValueDifference, ShowsBinaryDataInHexadecimal) {
-  EXPECT_EQ(ViewDifference("a\0"s, "a\xff"),
-            (ViewLines{std::format("- 000000  {:48} a.", "61 00"), std::format("+ 000000  {:48} a.", "61 ff")}));
+  EXPECT_EQ(ViewDifference("a\0"s, "a\xff"), (ViewLines{std::format("- 000000  {:48} a.", "61 00"),
+                                                        std::format("+ 000000  {:48} a.", "61 ff")}));
 }
 
 TEST(ValueDifference, IsShortForHugeValuesAndSaysWhatItLeavesOut) {
@@ -166,7 +175,8 @@ TEST(ValueDifference, ShowsEveryChangeOfADamagedValueSafely) {
 }
 
 // A version is a revision and a number, which is 0 for a deletion. The key was created at revision 2.
-VersionRun MakeVersionRun(int64_t start, int64_t end, const std::vector<std::pair<int64_t, int64_t>>& versions) {
+VersionRun MakeVersionRun(int64_t start, int64_t end,
+                          const std::vector<std::pair<int64_t, int64_t>>& versions) {
   VersionRun run(start, end, /*is_from_backups=*/false, /*keeps_values=*/false);
   for (const auto& [revision, number] : versions) {
     mvccpb::KeyValue pair;

@@ -43,7 +43,10 @@ bool IsRecreated(const KeyDifference& difference) {
 class PrefixComparison {
  public:
   PrefixComparison(const Context& context, DiffFlags flags, std::string prefix)
-      : client_(context), flags_(std::move(flags)), prefix_(std::move(prefix)), earlier_(&client_, flags_.past) {}
+      : client_(context),
+        flags_(std::move(flags)),
+        prefix_(std::move(prefix)),
+        earlier_(&client_, flags_.past) {}
 
   Fault Run() {
     if (Fault fault = Compare(); fault.code != kOk) return fault;
@@ -58,8 +61,8 @@ class PrefixComparison {
     Fault fault = earlier_.FindRevision();
     if (fault.code == kOk) fault = earlier_.AllowTimeBeforeStart();
     if (fault.code == kOk) {
-      fault = CheckReadable(&client_, MakePrefixRange(prefix_), NamePrefix(prefix_), "read", RetryPolicy::Repeatable(),
-                            &header);
+      fault = CheckReadable(&client_, MakePrefixRange(prefix_), NamePrefix(prefix_), "read",
+                            RetryPolicy::Repeatable(), &header);
     }
     if (fault.code != kOk) return fault;
     const RewindScope scope = {.mode = RewindScope::Mode::kCompare,
@@ -67,14 +70,16 @@ class PrefixComparison {
                                .to_prefix = prefix_,
                                .keeps_values = flags_.values.needs_values()};
     fault = earlier_.MakePlan(scope, header, /*keeps_encryption=*/false, &plan_);
-    if (fault.code != kOk && earlier_.is_compacted() && flags_.past.from.empty()) fault.text += OfferOldestRevision();
+    if (fault.code != kOk && earlier_.is_compacted() && flags_.past.from.empty())
+      fault.text += OfferOldestRevision();
     return fault;
   }
 
   // The result is empty if the cluster does not tell, because the error that it continues matters more.
   std::string OfferOldestRevision() {
     int64_t revision = 0;
-    if (FindCompactRevision(&client_, MakePrefixRange(prefix_).key(), &revision).code != kOk || revision == 0) return "";
+    if (FindCompactRevision(&client_, MakePrefixRange(prefix_).key(), &revision).code != kOk || revision == 0)
+      return "";
     WriteTimes times;
     ReadWriteTimes(&client_, {&revision, 1}, &times);
     const WriteTime time = times[revision];
@@ -87,8 +92,10 @@ class PrefixComparison {
     for (const keywaypb::PrefixRule& rule : rules.prefixes()) {
       if (!rule.prefix().starts_with(prefix_)) continue;
       closed_prefixes_.push_back(QuoteForTerminal(rule.prefix()));
-      std::fprintf(stderr, "Warning: the prefix %s is closed. If it has moved, its new cluster has its later changes.\n",
-                   closed_prefixes_.back().c_str());
+      std::fprintf(
+          stderr,
+          "Warning: the prefix %s is closed. If it has moved, its new cluster has its later changes.\n",
+          closed_prefixes_.back().c_str());
     }
   }
 
@@ -98,19 +105,20 @@ class PrefixComparison {
   [[nodiscard]] uint64_t CountDeleted() const { return plan_.changes.counts()[KeyChange::kCreate]; }
 
   [[nodiscard]] Fault PrintAsJson() const {
-    JsonListPrinter printer({{"since_revision", earlier_.revision()},
-                             {"since", earlier_.time_us() == 0 ? Json() : Json(FormatTimeUs(earlier_.time_us()))},
-                             {"revision", plan_.current_revision},
-                             {"source", earlier_.is_from_backups() ? "backups" : "history"},
-                             {"complete", earlier_.doubts().empty()},
-                             {"warnings", earlier_.doubts()},
-                             {"closed_prefixes", closed_prefixes_},
-                             {"created", CountCreated()},
-                             {"changed", CountChanged()},
-                             {"deleted", CountDeleted()},
-                             {"unchanged", plan_.unchanged_keys},
-                             {"rewritten", plan_.rewritten_keys}},
-                            "keys");
+    JsonListPrinter printer(
+        {{"since_revision", earlier_.revision()},
+         {"since", earlier_.time_us() == 0 ? Json() : Json(FormatTimeUs(earlier_.time_us()))},
+         {"revision", plan_.current_revision},
+         {"source", earlier_.is_from_backups() ? "backups" : "history"},
+         {"complete", earlier_.doubts().empty()},
+         {"warnings", earlier_.doubts()},
+         {"closed_prefixes", closed_prefixes_},
+         {"created", CountCreated()},
+         {"changed", CountChanged()},
+         {"deleted", CountDeleted()},
+         {"unchanged", plan_.unchanged_keys},
+         {"rewritten", plan_.rewritten_keys}},
+        "keys");
     Fault fault = plan_.changes.ForEach([&](const KeyChange& change) {
       const KeyDifference difference = DecodeDifference(change);
       Json json = FormatKeyJson(change.key);
@@ -127,12 +135,13 @@ class PrefixComparison {
 
   [[nodiscard]] Fault PrintAsText() const {
     const bool is_hex = client_.context().flags.hex;
-    PrintLine(std::format("Changes to {} from revision {}{} to revision {}, according to {}:", NamePrefix(prefix_),
-                          earlier_.revision(),
-                          earlier_.time_us() == 0 || !earlier_.doubts().empty()
-                              ? ""
-                              : std::format(" ({})", FormatTimeUs(earlier_.time_us())),
-                          plan_.current_revision, earlier_.is_from_backups() ? "the backups" : "the store's history"));
+    PrintLine(std::format(
+        "Changes to {} from revision {}{} to revision {}, according to {}:", NamePrefix(prefix_),
+        earlier_.revision(),
+        earlier_.time_us() == 0 || !earlier_.doubts().empty()
+            ? ""
+            : std::format(" ({})", FormatTimeUs(earlier_.time_us())),
+        plan_.current_revision, earlier_.is_from_backups() ? "the backups" : "the store's history"));
     Fault fault = plan_.changes.ForEach([&](const KeyChange& change) {
       const KeyDifference difference = DecodeDifference(change);
       PrintRawLine(std::format("  {}  {}{}{}", NameDifference(difference),
@@ -146,13 +155,16 @@ class PrefixComparison {
     PrintLine(std::format("{} created, {} changed, {} deleted, {} unchanged.", CountCreated(), CountChanged(),
                           CountDeleted(), plan_.unchanged_keys));
     if (plan_.rewritten_keys != 0) {
-      PrintLine(std::format("The unchanged keys include {} that had writes in between. `keywayctl history KEY` lists those.",
-                            plan_.rewritten_keys));
+      PrintLine(std::format(
+          "The unchanged keys include {} that had writes in between. `keywayctl history KEY` lists those.",
+          plan_.rewritten_keys));
     }
     if (plan_.earlier_keys + plan_.unchanged_keys + CountCreated() == 0)
       PrintLine("No key has this prefix at either revision.");
     if (!earlier_.doubts().empty())
-      PrintLine("The list may be incomplete or include older changes, because the backups may lack the requested state.");
+      PrintLine(
+          "The list may be incomplete or include older changes, because the backups may lack the requested "
+          "state.");
     return {};
   }
 
@@ -167,9 +179,11 @@ class PrefixComparison {
 int RunDiff(const Context& context, const DiffFlags& flags, const Arguments& arguments) {
   Fault fault = flags.past.Check(flags.command, arguments, /*needs_point=*/true);
   if (fault.code == kOk && arguments.size() != 1)
-    fault = {kBadArguments, "diff needs one argument, the prefix. An empty one, written as \"\", selects all keys"};
+    fault = {kBadArguments,
+             "diff needs one argument, the prefix. An empty one, written as \"\", selects all keys"};
   if (fault.code != kOk) return Fail(fault.code, fault.text);
-  if (context.flags.write_out == "fields" || context.flags.write_out == "protobuf") return FailForm(context.flags);
+  if (context.flags.write_out == "fields" || context.flags.write_out == "protobuf")
+    return FailForm(context.flags);
   UseKeysOfConfig(flags.past.config_file);
   fault = PrefixComparison(context, flags, arguments[0]).Run();
   return fault.code == kOk ? kOk : Fail(fault.code, fault.text);
@@ -179,18 +193,21 @@ int RunDiff(const Context& context, const DiffFlags& flags, const Arguments& arg
 
 void AddDiffCommand(Command* root, const Context* context) {
   auto flags = std::make_shared<DiffFlags>();
-  Command* const command =
-      root->Add("diff <prefix>", "List the keys that were created, changed or deleted since a time or revision",
-                [=](const Arguments& words) { return RunDiff(*context, *flags, words); });
+  Command* const command = root->Add(
+      "diff <prefix>", "List the keys that were created, changed or deleted since a time or revision",
+      [=](const Arguments& words) { return RunDiff(*context, *flags, words); });
   flags->command = command;
   command->Explain(
-      "It compares the earlier state with the current one, so a key that was created and deleted in between is not\n"
-      "listed. The earlier state comes from the store's history, or from the backups in --from if that history has been\n"
+      "It compares the earlier state with the current one, so a key that was created and deleted in between "
+      "is not\n"
+      "listed. The earlier state comes from the store's history, or from the backups in --from if that "
+      "history has been\n"
       "compacted. The exit code is 0 whether or not keys differ.");
   command->Add("since", &flags->past.time, "Compare with this time. " + std::string(kTimeHelp))
       ->Add("revision", &flags->past.revision, "Compare with this revision.");
   flags->values.AddTo(command);
-  flags->past.AddBackupFlags(command, "With --revision, a single backup file takes precedence over the store.");
+  flags->past.AddBackupFlags(command,
+                             "With --revision, a single backup file takes precedence over the store.");
 }
 
 }  // namespace keyway::ctl

@@ -76,15 +76,18 @@ class KeyHistoryReport {
     range.set_key(key_);
     Fault fault = FindSinceRevision(&since);
     if (fault.code == kOk)
-      fault = CheckReadable(&client_, range, QuoteForTerminal(key_), "read", RetryPolicy::Repeatable(), &header_);
+      fault =
+          CheckReadable(&client_, range, QuoteForTerminal(key_), "read", RetryPolicy::Repeatable(), &header_);
     if (fault.code != kOk) return fault;
     if (since > header_.revision())
-      return {kError, std::format("revision {} does not exist: the cluster is at {}", since, header_.revision())};
+      return {kError,
+              std::format("revision {} does not exist: the cluster is at {}", since, header_.revision())};
     versions_.emplace(since, header_.revision());
     const bool keeps_values = flags_.values.needs_values();
     fault = ReadStoredVersions(&client_, key_, keeps_values, &*versions_);
     if (fault.code == kOk && !flags_.past.from.empty() && versions_->needs_older())
-      fault = ReadBackupVersions(&client_, flags_.past, header_.cluster_id(), key_, keeps_values, &*versions_, &findings_);
+      fault = ReadBackupVersions(&client_, flags_.past, header_.cluster_id(), key_, keeps_values, &*versions_,
+                                 &findings_);
     if (fault.code != kOk) return fault;
     ExplainGaps();
     // The cluster's times are those of its own revisions.
@@ -95,7 +98,8 @@ class KeyHistoryReport {
     gaps_ = versions_->ListGaps();
     if (findings_.is_foreign) {
       findings_.warnings.emplace_back(
-          "the backups are of another history than this cluster's, so their versions may never have been in it");
+          "the backups are of another history than this cluster's, so their versions may never have been in "
+          "it");
     }
     if (gaps_.empty()) return;
     findings_.warnings.emplace_back(
@@ -128,7 +132,8 @@ class KeyHistoryReport {
                    {"time_is_exact", time.is_exact},
                    {"change", NameVersionChange(version)},
                    {"source", version.is_from_backups ? "backups" : "history"}};
-      if (!version.is_deletion()) json.update(FormatVersionJson(flags_.values, version.pair, version.value_bytes));
+      if (!version.is_deletion())
+        json.update(FormatVersionJson(flags_.values, version.pair, version.value_bytes));
       printer.Add(json);
     });
     if (fault.code == kOk) printer.Finish();
@@ -136,9 +141,10 @@ class KeyHistoryReport {
   }
 
   void PrintVersionLine(const KeyVersion& version) const {
-    std::string line = std::format("{:<10} {:<24}  {}", version.pair.mod_revision(), FormatWriteTime(GetTime(version)),
-                                   NameVersionChange(version));
-    if (!version.is_deletion()) line += std::format("  {:>7}  {:>7}", version.pair.version(), ByteSize(version.value_bytes));
+    std::string line = std::format("{:<10} {:<24}  {}", version.pair.mod_revision(),
+                                   FormatWriteTime(GetTime(version)), NameVersionChange(version));
+    if (!version.is_deletion())
+      line += std::format("  {:>7}  {:>7}", version.pair.version(), ByteSize(version.value_bytes));
     if (version.pair.lease() != 0) line += "  " + PaddedHexId(static_cast<uint64_t>(version.pair.lease()));
     PrintLine(line);
   }
@@ -149,12 +155,14 @@ class KeyHistoryReport {
     const auto print_gaps_before = [&](int64_t revision) {
       for (; gap != gaps_.end() && gap->last < revision; ++gap) {
         PrintLine(std::format("(Any changes in {} are missing.)", DescribeRevisionGap(*gap)));
-        previous.Clear();  // A difference across the gap would attribute the missing changes to the next version.
+        previous
+            .Clear();  // A difference across the gap would attribute the missing changes to the next version.
       }
     };
     const size_t count = versions_->ListRevisions(/*includes_backups=*/true).size();
     if (count != 0)
-      PrintLine(std::format("{:<10} {:<24}  {:<7}  {:>7}  {:>7}  LEASE", "REVISION", "TIME", "CHANGE", "VERSION", "SIZE"));
+      PrintLine(std::format("{:<10} {:<24}  {:<7}  {:>7}  {:>7}  LEASE", "REVISION", "TIME", "CHANGE",
+                            "VERSION", "SIZE"));
     Fault fault = versions_->ForEach([&](KeyVersion version) {
       print_gaps_before(version.pair.mod_revision());
       PrintVersionLine(version);
@@ -187,11 +195,13 @@ class KeyHistoryReport {
 int RunKeyHistory(const Context& context, const KeyHistoryFlags& flags, const Arguments& arguments) {
   Fault fault = flags.past.Check(flags.command, arguments, /*needs_point=*/false);
   if (fault.code == kOk && (arguments.size() != 1 || arguments[0].empty())) {
-    fault = {kBadArguments,
-             "history needs one argument, the key. For restores and failovers, use `keywayctl cluster history`"};
+    fault = {
+        kBadArguments,
+        "history needs one argument, the key. For restores and failovers, use `keywayctl cluster history`"};
   }
   if (fault.code != kOk) return Fail(fault.code, fault.text);
-  if (context.flags.write_out == "fields" || context.flags.write_out == "protobuf") return FailForm(context.flags);
+  if (context.flags.write_out == "fields" || context.flags.write_out == "protobuf")
+    return FailForm(context.flags);
   UseKeysOfConfig(flags.past.config_file);
   fault = KeyHistoryReport(context, flags, arguments[0]).Run();
   return fault.code == kOk ? kOk : Fail(fault.code, fault.text);
@@ -201,12 +211,15 @@ int RunKeyHistory(const Context& context, const KeyHistoryFlags& flags, const Ar
 
 void AddKeyHistoryCommand(Command* root, const Context* context) {
   auto flags = std::make_shared<KeyHistoryFlags>();
-  Command* const command = root->Add("history <key>", "List the versions of a key with their times",
-                                     [=](const Arguments& words) { return RunKeyHistory(*context, *flags, words); });
+  Command* const command =
+      root->Add("history <key>", "List the versions of a key with their times",
+                [=](const Arguments& words) { return RunKeyHistory(*context, *flags, words); });
   flags->command = command;
   command->Explain(
-      "The oldest version comes first, and deletions are included. The versions come from the store's history, and from\n"
-      "the backups in --from as far as that history has been compacted. The output marks the revisions that neither has.");
+      "The oldest version comes first, and deletions are included. The versions come from the store's "
+      "history, and from\n"
+      "the backups in --from as far as that history has been compacted. The output marks the revisions that "
+      "neither has.");
   command
       ->Add("since", &flags->past.time,
             "Start with the version that was current at this time. " + std::string(kTimeHelp))

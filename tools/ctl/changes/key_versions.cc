@@ -77,7 +77,8 @@ void VersionRun::Store(mvccpb::KeyValue pair) {
 void KeyVersions::AddOlder(VersionRun run) {
   if (run.end_ < unread_) {
     // The numbers of the versions on both sides can prove that the key did not change in between.
-    const auto newer = std::ranges::find_if(runs_, [](const VersionRun& each) { return !each.revisions_.empty(); });
+    const auto newer =
+        std::ranges::find_if(runs_, [](const VersionRun& each) { return !each.revisions_.empty(); });
     const bool is_continued = newer != runs_.end() && run.last_.version() != 0 &&
                               newer->first_.create_revision() == run.last_.create_revision() &&
                               newer->first_.version() == run.last_.version() + 1;
@@ -139,7 +140,8 @@ Fault FindCompactRevision(Client* client, const std::string& key, int64_t* revis
 
 Fault ReadStoredVersions(Client* client, const std::string& key, bool keeps_values, KeyVersions* versions) {
   const auto explain = [&key](const Fault& fault) {
-    return Fault{fault.code, std::format("cannot read the history of {}: {}", QuoteForTerminal(key), fault.text)};
+    return Fault{fault.code,
+                 std::format("cannot read the history of {}: {}", QuoteForTerminal(key), fault.text)};
   };
   for (int attempt = 0; attempt < kStoredVersionsAttemptsMax; ++attempt) {
     int64_t compact_revision = 0;

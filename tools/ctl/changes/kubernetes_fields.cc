@@ -71,9 +71,10 @@ class KubernetesFlattener {
       const WireField& field = message.field(i);
       const auto row = std::find_if(rows.begin(), rows.end(),
                                     [&](const nlohmann::json& each) { return each[0] == field.number(); });
-      const bool is_added = row == rows.end()
-                                ? AddValue("bytes", field, JoinFieldPath(path, std::to_string(field.number())), depth)
-                                : AddField(*row, field, counts[field.number()]++, path, depth);
+      const bool is_added =
+          row == rows.end()
+              ? AddValue("bytes", field, JoinFieldPath(path, std::to_string(field.number())), depth)
+              : AddField(*row, field, counts[field.number()]++, path, depth);
       if (!is_added) return false;
     }
     return true;
@@ -118,7 +119,8 @@ class KubernetesFlattener {
   }
 
   // Adds a message whose JSON form is not an object with the message's fields.
-  bool AddSpecial(const std::string& type, const WireMessage& message, const std::string& path, size_t depth) {
+  bool AddSpecial(const std::string& type, const WireMessage& message, const std::string& path,
+                  size_t depth) {
     if (type == "Time" || type == "MicroTime")
       return out_->Add(path, FormatKubernetesTime(message, type == "MicroTime"));
     if (type == "Duration")

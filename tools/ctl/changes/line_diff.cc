@@ -48,7 +48,8 @@ void AppendMarkedLines(char mark, TextLines lines, std::vector<DiffLine>* out) {
 }
 
 void AppendEditedLines(TextLines before, TextLines after, std::vector<DiffLine>* out) {
-  const std::vector<ReachRow> trace = before.empty() || after.empty() ? std::vector<ReachRow>() : TraceEdits(before, after);
+  const std::vector<ReachRow> trace =
+      before.empty() || after.empty() ? std::vector<ReachRow>() : TraceEdits(before, after);
   if (trace.empty()) {
     AppendMarkedLines('-', before, out);
     AppendMarkedLines('+', after, out);

@@ -39,11 +39,15 @@ bool HasYamlSecretKind(std::string_view text) {
 
 bool IsKubernetesSecret(std::string_view value) {
   const bool is_protobuf = value.starts_with(kKubernetesProtobufMagic);
-  if (!is_protobuf && !value.starts_with(kCborMagic) && !StartsLikeJson(value)) return HasYamlSecretKind(value);
+  if (!is_protobuf && !value.starts_with(kCborMagic) && !StartsLikeJson(value))
+    return HasYamlSecretKind(value);
   const std::optional<std::vector<ValueField>> fields = DecodeValueFields(value);
   if (!fields) return value.contains("Secret") && (is_protobuf || value.contains("apiVersion"));
-  const auto is_secret_kind = [](const ValueField& field) { return field.path == "kind" && field.text == "Secret"; };
-  return std::ranges::any_of(*fields, is_secret_kind) && std::ranges::contains(*fields, "apiVersion", &ValueField::path);
+  const auto is_secret_kind = [](const ValueField& field) {
+    return field.path == "kind" && field.text == "Secret";
+  };
+  return std::ranges::any_of(*fields, is_secret_kind) &&
+         std::ranges::contains(*fields, "apiVersion", &ValueField::path);
 }
 
 std::optional<std::vector<std::string>> ParseSecretPrefixes(const std::string& page) {
@@ -68,7 +72,8 @@ bool MayHaveConsole(Client* client) {
 
 }  // namespace
 
-bool IsSecretVersion(std::string_view key, std::string_view value, const std::vector<std::string>& secret_prefixes) {
+bool IsSecretVersion(std::string_view key, std::string_view value,
+                     const std::vector<std::string>& secret_prefixes) {
   const auto has_prefix = [key](std::string_view prefix) { return key.starts_with(prefix); };
   return has_prefix(kKubernetesSecretsPrefix) || std::ranges::any_of(secret_prefixes, has_prefix) ||
          IsKubernetesSecret(value);
@@ -84,7 +89,8 @@ std::vector<std::string> ReadSecretPrefixes(Client* client) {
     return *prefixes;
   }
   if (!MayHaveConsole(client)) return {};
-  std::fprintf(stderr, "Warning: all values are masked, because the console's secret_prefixes cannot be read: %s.\n",
+  std::fprintf(stderr,
+               "Warning: all values are masked, because the console's secret_prefixes cannot be read: %s.\n",
                EscapeControls(error).c_str());
   return {""};
 }

@@ -15,7 +15,8 @@ namespace keyway::ctl {
 inline constexpr std::string_view kKubernetesSecretsPrefix = "/registry/secrets/";
 
 // Returns whether the key has one of the secret prefixes, or the value is a Kubernetes Secret.
-bool IsSecretVersion(std::string_view key, std::string_view value, const std::vector<std::string>& secret_prefixes);
+bool IsSecretVersion(std::string_view key, std::string_view value,
+                     const std::vector<std::string>& secret_prefixes);
 
 // Returns the option secret_prefixes of the member's console. If the cluster has a console whose option cannot be read, it
 // warns and returns the empty prefix, which masks every value.

@@ -24,7 +24,8 @@ constexpr size_t kDecodedBytesMax = 64 << 20;
 // A SAX handler keeps the order and the digits of the text, and does not recurse.
 class JsonFlattener final : public nlohmann::json::json_sax_t {
  public:
-  JsonFlattener(std::string path, size_t depth, FieldList* out) : path_(std::move(path)), depth_(depth), out_(out) {}
+  JsonFlattener(std::string path, size_t depth, FieldList* out)
+      : path_(std::move(path)), depth_(depth), out_(out) {}
 
   bool null() override { return AddScalar("null"); }
   bool boolean(bool value) override { return AddScalar(value ? "true" : "false"); }
@@ -107,7 +108,8 @@ class CborFlattener {
     const size_t size = size_t{1} << (head->info - 24);
     if (head->info > 27 || size > rest_.size()) return false;
     head->argument = 0;
-    for (const char byte : rest_.substr(0, size)) head->argument = head->argument << 8 | static_cast<uint8_t>(byte);
+    for (const char byte : rest_.substr(0, size))
+      head->argument = head->argument << 8 | static_cast<uint8_t>(byte);
     rest_.remove_prefix(size);
     return true;
   }
@@ -144,8 +146,8 @@ class CborFlattener {
     const auto fraction = static_cast<double>(head.argument & 0x3ff);
     const char* const sign = (head.argument & 0x8000) != 0 ? "-" : "";
     if (exponent == 0x1f) return std::format("{}{}", sign, fraction == 0 ? "inf" : "nan");
-    return std::format("{}{}", sign,
-                       exponent == 0 ? std::ldexp(fraction, -24) : std::ldexp(fraction + 1024, exponent - 25));
+    return std::format(
+        "{}{}", sign, exponent == 0 ? std::ldexp(fraction, -24) : std::ldexp(fraction + 1024, exponent - 25));
   }
 
   bool AddChildren(const Head& head, const std::string& path, size_t depth) {
@@ -153,9 +155,11 @@ class CborFlattener {
     uint64_t count = 0;
     for (; HasMore(head, count); ++count) {
       std::string name;
-      if (Head key; head.major == kMap && !(ReadHead(&key) && AppendString(key, &name) && names.insert(name).second))
+      if (Head key;
+          head.major == kMap && !(ReadHead(&key) && AppendString(key, &name) && names.insert(name).second))
         return false;
-      if (!AddItem(head.major == kMap ? JoinFieldPath(path, name) : JoinItemPath(path, count), depth + 1)) return false;
+      if (!AddItem(head.major == kMap ? JoinFieldPath(path, name) : JoinItemPath(path, count), depth + 1))
+        return false;
     }
     return count != 0 || out_->Add(path, head.major == kMap ? "{}" : "[]");
   }
@@ -214,7 +218,8 @@ bool AddJsonFields(std::string_view json, const std::string& path, size_t depth,
 
 bool StartsLikeJson(std::string_view value) {
   // This also skips a byte order mark and the spaces of Unicode.
-  const auto first = std::ranges::find_if(value, [](unsigned char byte) { return byte > ' ' && byte < 0x80; });
+  const auto first =
+      std::ranges::find_if(value, [](unsigned char byte) { return byte > ' ' && byte < 0x80; });
   return first != value.end() && (*first == '{' || *first == '[');
 }
 

@@ -18,7 +18,8 @@ namespace keyway::ctl {
 namespace {
 
 constexpr size_t kShownLineBytesMax = 200;
-constexpr size_t kShownLinesMax = 100;  // This applies to the removed, the added and the common lines separately.
+constexpr size_t kShownLinesMax =
+    100;  // This applies to the removed, the added and the common lines separately.
 constexpr size_t kContextLines = 2;
 constexpr std::string_view kKubernetesEncryptedMagic = "k8s:enc:";
 
@@ -101,7 +102,8 @@ ShownLines FormatDiffLines(const ShownLines& before, const ShownLines& after, si
   size_t next = 0;  // This is the index after that of the last shown line.
   for (size_t i = 0; i < lines.size(); ++i) {
     const char mark = lines[i].mark;
-    const auto near = lines | std::views::take(i + context_lines + 1) | std::views::drop(i - std::min(i, context_lines));
+    const auto near =
+        lines | std::views::take(i + context_lines + 1) | std::views::drop(i - std::min(i, context_lines));
     if (std::ranges::all_of(near, [](const DiffLine& line) { return line.mark == ' '; })) continue;
     if (++(mark == '-' ? removed : mark == '+' ? added : common) > kShownLinesMax) {
       hidden += mark == ' ' ? 0 : 1;
@@ -111,7 +113,8 @@ ShownLines FormatDiffLines(const ShownLines& before, const ShownLines& after, si
     shown.push_back(std::format("{} {}", mark, EscapeControls(lines[i].text, "\t")));
     next = i + 1;
   }
-  if (hidden != 0) shown.push_back(std::format("... {} more lines differ. -w json has the whole values.", hidden));
+  if (hidden != 0)
+    shown.push_back(std::format("... {} more lines differ. -w json has the whole values.", hidden));
   return shown;
 }
 
@@ -120,8 +123,9 @@ ShownLines FormatDiffLines(const ShownLines& before, const ShownLines& after, si
 void ValueFlags::AddTo(Command* command) {
   command->Add("values", &shows_values, "Show how the values differ. Secret values are masked.")
       ->Add("reveal", &reveals_secrets, "Show how the values differ, including secret ones.")
-      ->Add("secret-prefix", &secret_prefixes,
-            "Mask the values under this prefix, in addition to those that the console masks. May be repeated.");
+      ->Add(
+          "secret-prefix", &secret_prefixes,
+          "Mask the values under this prefix, in addition to those that the console masks. May be repeated.");
 }
 
 void ValueFlags::AddClusterPrefixes(Client* client) {
@@ -129,7 +133,8 @@ void ValueFlags::AddClusterPrefixes(Client* client) {
 }
 
 bool ValueFlags::IsMasked(const mvccpb::KeyValue& version) const {
-  return !reveals_secrets && !version.key().empty() && IsSecretVersion(version.key(), version.value(), secret_prefixes);
+  return !reveals_secrets && !version.key().empty() &&
+         IsSecretVersion(version.key(), version.value(), secret_prefixes);
 }
 
 std::vector<std::string> FormatValueDifference(std::optional<std::string_view> before,
@@ -147,7 +152,8 @@ std::vector<std::string> FormatValueDifference(std::optional<std::string_view> b
   if (is_hex || IsBinaryValue(before.value_or("")) || IsBinaryValue(after.value_or("")))
     return FormatDiffLines(DumpHexLines(before), DumpHexLines(after), kContextLines);
   const bool both_end_line = before.value_or("\n").ends_with('\n') && after.value_or("\n").ends_with('\n');
-  return FormatDiffLines(SplitTextLines(before, both_end_line), SplitTextLines(after, both_end_line), kContextLines);
+  return FormatDiffLines(SplitTextLines(before, both_end_line), SplitTextLines(after, both_end_line),
+                         kContextLines);
 }
 
 void PrintValueDifference(const ValueFlags& flags, bool is_hex, const mvccpb::KeyValue& before,

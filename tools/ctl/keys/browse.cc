@@ -81,7 +81,8 @@ void PrintEntryTable(const Flags& flags, const keywaypb::KeysResponse& all, bool
 Json FormatEntriesJson(const keywaypb::KeysResponse& all) {
   Json json = ToJson(all);
   if (all.entries().empty()) json["entries"] = Json::array();
-  for (int i = 0; i < all.entries_size(); ++i) json["entries"][i]["key_text"] = QuoteForTerminal(all.entries(i).key());
+  for (int i = 0; i < all.entries_size(); ++i)
+    json["entries"][i]["key_text"] = QuoteForTerminal(all.entries(i).key());
   if (!all.next().empty()) json["next"] = EncodeToken(all.next());
   return json;
 }

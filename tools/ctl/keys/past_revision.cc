@@ -40,8 +40,9 @@ Fault ParsePastTime(const std::string& text, uint64_t* time_us, std::string_view
   if (const std::string error = ParsePointInTime(text, now_ms, &time_ms); !error.empty())
     return {kBadArguments, RenameTimeFlag(error, flag)};
   if (time_ms > now_ms + kFutureMsMax) {
-    return {kBadArguments, std::string(flag) + ": " + FormatPointInTime(time_ms) + " is in the future. It is now " +
-                               FormatPointInTime(now_ms) + ", so check the time zone"};
+    return {kBadArguments, std::string(flag) + ": " + FormatPointInTime(time_ms) +
+                               " is in the future. It is now " + FormatPointInTime(now_ms) +
+                               ", so check the time zone"};
   }
   *time_us = (static_cast<uint64_t>(time_ms) * 1000) + ReadMicroseconds(text);
   return {};

@@ -69,7 +69,8 @@ Fault CheckReadable(Client* client, etcdserverpb::RangeRequest range, const std:
     return {code, std::format("cannot {} {}: {}", verb, name, client->status().text)};
   Fault fault = {code, std::format("cannot read {}: {}", name, client->ErrorWithSilentMembers())};
   if (client->status().detail() == KW_DETAIL_PERMISSION_DENIED && !range.range_end().empty())
-    fault.text += ". You need permission for the whole prefix. `keywayctl ls` lists the keys that you may read";
+    fault.text +=
+        ". You need permission for the whole prefix. `keywayctl ls` lists the keys that you may read";
   return fault;
 }
 
@@ -138,11 +139,11 @@ Fault EarlierState::MakePlan(const RewindScope& scope, const etcdserverpb::Respo
   std::string reason = past_.doubt;
   if (past_.revision != 0) {
     KeyPages pages(client_, scope.prefix, past_.revision, /*keys_only=*/false);
-    Fault fault = PlanRewind(
-        client_, scope, [&](mvccpb::KeyValue* out) { return pages.ReadNext(out); }, plan);
+    Fault fault =
+        PlanRewind(client_, scope, [&](mvccpb::KeyValue* out) { return pages.ReadNext(out); }, plan);
     if (fault.code == kOk && !past_.doubt.empty()) {
-      return {kError, std::format("{}. To use that revision anyway, replace {} with --revision {}", past_.doubt,
-                                  flags_.time_flag, past_.revision)};
+      return {kError, std::format("{}. To use that revision anyway, replace {} with --revision {}",
+                                  past_.doubt, flags_.time_flag, past_.revision)};
     }
     const uint32_t detail = fault.code == kOk ? uint32_t{KW_DETAIL_NONE} : client_->status().detail();
     if (detail != KW_DETAIL_COMPACTED && detail != KW_DETAIL_FUTURE_REVISION) return fault;
@@ -160,7 +161,8 @@ Fault EarlierState::PlanFromBackups(RewindScope scope, uint64_t cluster_id, bool
   const etcdserverpb::RangeRequest range = MakePrefixRange(scope.prefix);
   BackupKeys::Query query = {{flags_.from}, flags_.s3_endpoint, range.key(), range.range_end()};
   query.target.revision = past_.revision;
-  if (Fault fault = FindHistories(client_, flags_.history, cluster_id, &query.target.histories); fault.code != kOk)
+  if (Fault fault = FindHistories(client_, flags_.history, cluster_id, &query.target.histories);
+      fault.code != kOk)
     return fault;
   Progress progress;
   query.on_progress = progress.MakeCallback();
@@ -179,11 +181,13 @@ Fault EarlierState::PlanFromBackups(RewindScope scope, uint64_t cluster_id, bool
   if (!status.ok()) return {kError, RenameTimeFlag(MessageOf(status), flags_.time_flag)};
   // If the cluster had already forked by that time, its ancestor's later writes were never part of it.
   const auto limit = std::ranges::find(query.target.histories, keys->history(), &HistoryLimit::id);
-  if (limit != query.target.histories.end() && std::min(past_.revision, keys->revision()) > limit->last_revision) {
-    return {kError, std::format("{0} has no backup of this cluster's history for that time. It has history {1}, "
-                                "which this cluster left at revision {2}. To use that history's later changes, "
-                                "add --history {1}",
-                                flags_.from, HexId(limit->id), limit->last_revision)};
+  if (limit != query.target.histories.end() &&
+      std::min(past_.revision, keys->revision()) > limit->last_revision) {
+    return {kError,
+            std::format("{0} has no backup of this cluster's history for that time. It has history {1}, "
+                        "which this cluster left at revision {2}. To use that history's later changes, "
+                        "add --history {1}",
+                        flags_.from, HexId(limit->id), limit->last_revision)};
   }
   is_from_backups_ = true;
   if (keeps_encryption) {
@@ -193,8 +197,8 @@ Fault EarlierState::PlanFromBackups(RewindScope scope, uint64_t cluster_id, bool
   }
   if (query.target.time_ms) doubts_ = keys->found().notes;
   if (keys->cluster_id() != 0 && keys->cluster_id() != cluster_id) {
-    ReportDoubt(std::format("the backups are of cluster {}, and this is cluster {}", HexId(keys->cluster_id()),
-                            HexId(cluster_id)));
+    ReportDoubt(std::format("the backups are of cluster {}, and this is cluster {}",
+                            HexId(keys->cluster_id()), HexId(cluster_id)));
   } else if (keys->revision() < past_.revision) {
     scope.missed_revision = past_.revision;
     ReportDoubt(std::format("the backups lack the changes of revisions {} to {}, which are before that time",

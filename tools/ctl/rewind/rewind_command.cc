@@ -56,7 +56,8 @@ Fault CompleteNamespaceScope(RewindScope* scope) {
 Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
   Command& command = *flags->command;
   RewindScope& scope = flags->scope;
-  if (Fault fault = flags->past.Check(&command, arguments, /*needs_point=*/true); fault.code != kOk) return fault;
+  if (Fault fault = flags->past.Check(&command, arguments, /*needs_point=*/true); fault.code != kOk)
+    return fault;
   if (arguments.size() != 1) {
     return {kBadArguments, "rewind needs one argument, the prefix. Put a --match pattern in quotes"};
   }
@@ -83,7 +84,8 @@ Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
 // One run of the command.
 class Rewinder {
  public:
-  Rewinder(const Context& context, RewindFlags flags) : client_(context), flags_(std::move(flags)), earlier_(&client_, flags_.past) {}
+  Rewinder(const Context& context, RewindFlags flags)
+      : client_(context), flags_(std::move(flags)), earlier_(&client_, flags_.past) {}
 
   int Run() {
     Fault fault = MakePlan();
@@ -110,8 +112,8 @@ class Rewinder {
   void Say(const std::string& line) const { SayLine(client_.context(), line); }
 
   Fault ReadHeader(RetryPolicy policy) {
-    return CheckReadable(&client_, MakePrefixRange(flags_.scope.to_prefix), NamePrefix(flags_.scope.to_prefix),
-                         "rewind", policy, &header_);
+    return CheckReadable(&client_, MakePrefixRange(flags_.scope.to_prefix),
+                         NamePrefix(flags_.scope.to_prefix), "rewind", policy, &header_);
   }
 
   Fault MakePlan() {
@@ -213,8 +215,9 @@ class Rewinder {
     // An age would mean a later time in the next run. A revision of the backups may also exist in a newer history.
     std::string repeat = "the command again";
     if (earlier_.time_us() != 0) {
-      repeat += earlier_.is_from_backups() ? " with --time " + FormatTimeUs(earlier_.time_us())
-                                 : " with --revision " + std::to_string(earlier_.revision()) + " instead of --time";
+      repeat += earlier_.is_from_backups()
+                    ? " with --time " + FormatTimeUs(earlier_.time_us())
+                    : " with --revision " + std::to_string(earlier_.revision()) + " instead of --time";
     }
     if (fault.code != kOk)
       return {fault.code, fault.text + ". The rewind is incomplete. To finish it, run " + repeat};
@@ -250,17 +253,17 @@ class Rewinder {
     std::set<std::string> closed = plan_.closed_prefixes;
     closed.insert(result_.closed_prefixes.begin(), result_.closed_prefixes.end());
     AddToResult({{"dry_run", flags_.is_dry_run},
-{"revision", earlier_.revision()},
-               {"source", earlier_.is_from_backups() ? "backups" : "history"},
-               {"previous_revision", header_.revision()},
-               {"planned", FormatCountsJson(plan_.changes.counts())},
-               {"written", FormatCountsJson(result_.written)},
-               {"unchanged", plan_.unchanged_keys},
-               {"ended_leases", plan_.lost_leases + result_.ended_leases},
-               {"live_leases", plan_.changes.counts()[KeyChange::kLeased]},
-               {"closed_prefixes", closed.size()},
-               {"conflicts", result_.conflicts},
-               {"vanished", result_.vanished}});
+                 {"revision", earlier_.revision()},
+                 {"source", earlier_.is_from_backups() ? "backups" : "history"},
+                 {"previous_revision", header_.revision()},
+                 {"planned", FormatCountsJson(plan_.changes.counts())},
+                 {"written", FormatCountsJson(result_.written)},
+                 {"unchanged", plan_.unchanged_keys},
+                 {"ended_leases", plan_.lost_leases + result_.ended_leases},
+                 {"live_leases", plan_.changes.counts()[KeyChange::kLeased]},
+                 {"closed_prefixes", closed.size()},
+                 {"conflicts", result_.conflicts},
+                 {"vanished", result_.vanished}});
   }
 
   Client client_;
@@ -302,7 +305,8 @@ void AddRewindCommand(Command* root, const Context* context) {
   command->SetOutput(Command::Output::kResult);
   command->Add("time", &flags->past.time, "Rewind to this time. " + std::string(kTimeHelp))
       ->Add("revision", &flags->past.revision, "Rewind to this revision.");
-  flags->past.AddBackupFlags(command, "With --revision, a single backup file takes precedence over the store.");
+  flags->past.AddBackupFlags(command,
+                             "With --revision, a single backup file takes precedence over the store.");
   command
       ->Add("missing-only", &flags->scope.is_missing_only,
             "Only create keys that are missing. Change and delete nothing.")
