@@ -23,7 +23,7 @@ keyway_host_library(keyway_tracing FOLDER plugins SOURCES traced_callbacks.cc tr
 keyway_host_library(keyway_authentication LIGHT FOLDER auth
   SOURCES authenticator_chain.cc authenticator_runner.cc caller_groups.cc identity_mapping.cc login_session.cc
           refusal_log.cc
-  LIBS keyway_config keyway_loader keyway_sdk keyway_supervision)
+  LIBS keyway_config keyway_loader keyway_release keyway_sdk keyway_supervision)
 keyway_host_library(keyway_plugin_host LIGHT FOLDER plugins
   SOURCES dist_lock.cc host_services.cc option_faults.cc plugin_set.cc plugin_stack.cc fault_record.cc
   LIBS keyway_authentication keyway_config keyway_loader keyway_sdk keyway_tracing)

@@ -13,6 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "host/auth/login_session.h"
 #include "kernel/base/bytes.h"
+#include "kernel/base/sha256.h"
 #include "keyway/detail.h"
 #include "keyway/error.h"
 #include "keyway/kernel.h"
@@ -489,6 +490,20 @@ void AuthenticatorChain::SetGate(std::function<bool()> are_rules_current) {
   are_rules_current_ = std::move(are_rules_current);
 }
 
+bool AuthenticatorChain::SetEndedTokens(const std::map<std::string, std::string>& rules) {
+  const std::lock_guard lock(mutex_);
+  std::erase_if(ended_tokens_, [&](const std::string& digest) { return !rules.contains(digest); });
+  const size_t known_count = ended_tokens_.size();
+  for (const auto& [digest, value] : rules) ended_tokens_.insert(digest);
+  return ended_tokens_.size() > known_count;
+}
+
+bool AuthenticatorChain::IsTokenEnded(kw_slice token) const {
+  const std::string digest = Sha256(ToView(token)).Hex();
+  const std::lock_guard lock(mutex_);
+  return ended_tokens_.contains(digest);
+}
+
 bool AuthenticatorChain::AreRulesCurrent() const {
   const std::lock_guard lock(mutex_);
   return !are_rules_current_ || are_rules_current_();
@@ -545,6 +560,10 @@ int32_t AuthenticatorChain::Identify(const kw_evidence& evidence, kw_client* out
 int32_t AuthenticatorChain::StartAuthentication(const kw_evidence& evidence, kw_principal* maybe_principal,
                                                 kw_client* maybe_client, kw_completion* completion) {
   if (evidence.kind == 0 || evidence.kind >= KW_EVIDENCE_END) return KW_UNIMPLEMENTED;
+  // No authenticator sees such a token, because that would count as a use, and the token would outlive its rule.
+  if (evidence.kind == KW_EVIDENCE_TOKEN && IsTokenEnded(evidence.primary)) {
+    return kw_refuse(completion, KW_UNAUTHENTICATED, "revoked: the user has logged out");
+  }
   const bool are_rules_current = AreRulesCurrent();  // Before Select() copies the rules.
   size_t token_links = 0;
   Links links = SelectFor(evidence, maybe_client != nullptr, &token_links);

@@ -6,8 +6,10 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -51,6 +53,8 @@ class AuthenticatorChain {
   // While `are_rules_current` returns false, tokens and passwords of external identities get UNAVAILABLE. It is called
   // with the mutex held. An empty function removes the condition.
   void SetGate(std::function<bool()> are_rules_current);
+  // Refuses the tokens that these rules name (keyway/ended_token.h). Returns whether one of them is new.
+  bool SetEndedTokens(const std::map<std::string, std::string>& rules);
   bool Knows(uint32_t evidence_kind) const { return !Select(KW_KNOWS(evidence_kind)).empty(); }
   CallerGroups& caller_groups() { return caller_groups_; }
 
@@ -68,12 +72,14 @@ class AuthenticatorChain {
   // Returns the authenticators for the evidence. The first `*token_links` of them get a password as a token.
   Links SelectFor(const kw_evidence& evidence, bool accepts_external, size_t* token_links) const;
   bool AreRulesCurrent() const;
+  bool IsTokenEnded(kw_slice token) const;
   int32_t StartAuthentication(const kw_evidence& evidence, kw_principal* maybe_principal,
                               kw_client* maybe_client, kw_completion* completion);
 
   mutable std::mutex mutex_;
   Links links_;
   std::function<bool()> are_rules_current_;
+  std::set<std::string> ended_tokens_;    // Their digests.
   std::unique_ptr<RefusalLog> refusals_;  // Exists from the first Add() on.
   Clock* maybe_clock_ = nullptr;          // Likewise.
   CallerGroups caller_groups_;

@@ -16,9 +16,9 @@
 #include <string_view>
 #include <vector>
 
-namespace keyway {
+#include "keyway/ended_token.h"
 
-inline constexpr std::string_view kLoginSessionPrefix = "kws1.";
+namespace keyway {
 
 struct LoginSession {
   uint64_t issued_ms = 0, expires_ms = 0;  // Since 1970.

@@ -18,6 +18,7 @@
 #include "host/live/plugin_updates.h"
 #include "host/start/config_checks.h"
 #include "host/start/path_options.h"
+#include "keyway/ended_token.h"
 
 namespace keyway {
 namespace {
@@ -166,6 +167,11 @@ void LiveConfig::Reload(std::function<void(core::ReloadResult)> done) {
 
 void LiveConfig::ApplyRules(uint32_t kind, const std::map<std::string, std::string>& rules) {
   if (const auto found = rule_listeners_.find(kind); found != rule_listeners_.end()) found->second(rules);
+  if (kind != kRuleEndedToken || !deps_.services->authenticators.SetEndedTokens(rules)) return;
+  std::unique_lock lock(mutex_);
+  has_ended_tokens_ = true;
+  lock.unlock();
+  deps_.wake();
 }
 
 core::LiveOptions LiveConfig::ApplySettings(const core::ClusterSettings& settings) {
@@ -222,9 +228,11 @@ void LiveConfig::FollowMemoryLimit(uint64_t limit_bytes) {
 void LiveConfig::RunPending(const std::function<void()>& refresh_core) {
   std::unique_lock lock(mutex_);
   const bool is_stale = std::exchange(is_stale_, false);
+  const bool has_ended_tokens = std::exchange(has_ended_tokens_, false);
   const auto checks = std::exchange(checks_, {});
   const auto reloads = std::exchange(reloads_, {});
   lock.unlock();
+  if (has_ended_tokens) deps_.plugins->NotifyIdentitiesChanged();
   if (is_stale) UpdateOptionsInForce();
   for (const SettingCheck& check : checks) check.done(Validate(check).value_or(""));
   if (reloads.empty()) return;

@@ -101,6 +101,7 @@ class LiveConfig : public core::SettingsHost {
   MemberSettings state_;  // The core thread writes `stored`, and the control thread everything else.
   std::atomic<uint64_t> view_version_ = 0;  // Each write of `state_` increases it while it holds the mutex.
   bool is_stale_ = false;                   // `state_.in_force` has not followed `state_.stored` yet.
+  bool has_ended_tokens_ = false;           // The API plugins have not been notified of a logout yet.
   std::vector<SettingCheck> checks_;
   std::vector<std::function<void(core::ReloadResult)>> reloads_;
 };

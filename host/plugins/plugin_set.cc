@@ -619,6 +619,10 @@ void PluginSet::SuspendAuthenticator(size_t index, bool is_suspended) {
 void PluginSet::RefreshIdentities(const Instance& authenticator) {
   services_.authenticators.SetOptions(&authenticator.authenticator, authenticator.options,
                                       authenticator.is_suspended);
+  NotifyIdentitiesChanged();
+}
+
+void PluginSet::NotifyIdentitiesChanged() {
   for (const Instance& api : instances_) {
     if (api.section->kind != "api" || !api.is_started || api.live.plugin == nullptr) continue;
     End(api, "identities_changed", api.live.table.identities_changed);

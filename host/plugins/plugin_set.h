@@ -63,6 +63,8 @@ class PluginSet {
   absl::Status Reconfigure(size_t index, Options options);
   // While the running authenticator of config.plugins[index] is suspended, the host refuses the identities that it proves.
   void SuspendAuthenticator(size_t index, bool is_suspended);
+  // Makes the API plugins authenticate their clients again.
+  void NotifyIdentitiesChanged();
   bool IsStarted(size_t index) const { return instances_[index].is_started; }
   const kw_descriptor& DescriptorOf(size_t index) const { return *instances_[index].descriptor; }
   // Returns the schema of that plugin, which is empty if it could not be loaded.

@@ -12,6 +12,7 @@
 #include "host/policy/quota_usage.h"
 #include "kernel/state/key_prefix.h"
 #include "keyway/closed_prefix.h"
+#include "keyway/ended_token.h"
 
 namespace keyway::core {
 namespace {
@@ -100,11 +101,12 @@ void FinishReload(Answer answer, const ReloadResult& result) {
 
 }  // namespace
 
-const RuleRequests::Kind RuleRequests::kKinds[4] = {
+const RuleRequests::Kind RuleRequests::kKinds[5] = {
     {KW_RULE_SETTING, &RuleRequests::ValidateSetting},
     {KW_RULE_QUOTA, &RuleRequests::ValidateQuota},
     {KW_RULE_LIMIT, &RuleRequests::ValidateLimit},
     {KW_RULE_CLOSED_PREFIX, &RuleRequests::ValidateClosedPrefix},
+    {kRuleEndedToken, &RuleRequests::ValidateEndedToken},
 };
 
 const RuleRequests::Kind* RuleRequests::FindKind(Answer* answer, uint32_t kind, bool is_setting_request) {
@@ -193,6 +195,13 @@ void RuleRequests::ValidateClosedPrefix(Answer answer, const RuleChange& change)
   }
   GuardMigrationCopy(kernel_, &answer);
   if (answer) kernel_.ProposeRuleChange(std::move(answer));
+}
+
+void RuleRequests::ValidateEndedToken(Answer answer, const RuleChange& /*change*/) {
+  if (kernel_.members().IsActive(kFeatureLogout)) return kernel_.ProposeRuleChange(std::move(answer));
+  answer.Fail(Failure(KW_DETAIL_FEATURE_NOT_ACTIVE),
+              absl::StrCat("cannot end the token below cluster version ", kFeatureLogout.cluster_version,
+                           ". Finish the upgrade with `keywayctl cluster finalize`"));
 }
 
 void RuleRequests::CompareOptions(Answer answer, const LiveOptions& before, const LiveOptions& after,

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// RuleRequests lists, validates and proposes replicated rules of every kind: cluster settings, quotas, rate limits and
-// closed prefixes. It also puts them into force, and serves reloads. It belongs to the core thread.
+// RuleRequests lists, validates and proposes replicated rules of every kind: cluster settings, quotas, rate limits,
+// closed prefixes and ended tokens. It also puts them into force, and serves reloads.
+// It belongs to the core thread.
 #pragma once
 
 #include <cstdint>
@@ -37,7 +38,7 @@ class RuleRequests {
     // Fails or proposes a change that has passed the checks that all kinds share.
     void (RuleRequests::*validate)(Answer answer, const RuleChange& change);
   };
-  static const Kind kKinds[4];
+  static const Kind kKinds[5];
 
   // Fails the request and returns null if it cannot have this kind of rule.
   static const Kind* FindKind(Answer* answer, uint32_t kind, bool is_setting_request);
@@ -45,6 +46,7 @@ class RuleRequests {
   void ValidateQuota(Answer answer, const RuleChange& change);
   void ValidateLimit(Answer answer, const RuleChange& change);
   void ValidateClosedPrefix(Answer answer, const RuleChange& change);
+  void ValidateEndedToken(Answer answer, const RuleChange& change);
   // Measures the store as far as the comparison needs it, and then calls `finish`.
   void CompareOptions(Answer answer, const LiveOptions& before, const LiveOptions& after,
                       std::function<void(Answer, const Warnings&)> finish);

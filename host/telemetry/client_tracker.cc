@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "kernel/base/bytes.h"
+#include "keyway/ended_token.h"
 #include "limits/rule.h"
 
 namespace keyway::core {
@@ -50,6 +51,7 @@ void ClientTracker::OnRequestSucceeded(const kw_request& request, const kw_reply
 
 // These events bypass the log, which never has the names of keys.
 void ClientTracker::NoteRuleChange(const kw_rule_request& request) const {
+  if (request.rule_kind == kRuleEndedToken) return;  // A logout is no event of the cluster.
   const std::string_view kind = request.rule_kind == KW_RULE_QUOTA           ? "quota"
                                 : request.rule_kind == KW_RULE_LIMIT         ? "limit"
                                 : request.rule_kind == KW_RULE_CLOSED_PREFIX ? "closed_prefix"

@@ -7,6 +7,7 @@
 #include "kernel/auth/coding.h"
 #include "kernel/base/check.h"
 #include "kernel/base/limits.h"
+#include "keyway/ended_token.h"
 #include "keyway/migration.h"
 
 namespace keyway::core {
@@ -56,8 +57,10 @@ std::map<std::string, auth::Role> ListWantedRoles(const auth::Users& users, cons
   return wanted;
 }
 
+// A restore leaves these rules as they are. It must not revive a token that a logout has ended.
 bool IsKernelRule(uint32_t kind) {
-  return kind == KW_RULE_FAILOVER || kind == KW_RULE_HISTORY || kind == KW_RULE_RESTORE;
+  return kind == KW_RULE_FAILOVER || kind == KW_RULE_HISTORY || kind == KW_RULE_RESTORE ||
+         kind == kRuleEndedToken;
 }
 
 // Returns false if a rule is invalid, or if there are too many.

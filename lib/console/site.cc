@@ -17,6 +17,7 @@ constexpr std::string_view kGatewayRoot = "/v3/";
 constexpr char kKubernetesSecrets[] = "/registry/secrets/";
 
 // A route is a read only if no request body can make it change anything. Txn and Alarm therefore count as writes.
+// The exception is a logout, which ends only the caller's own token.
 constexpr ApiRoute kReadRoutes[] = {
     {"/v3/auth/authenticate", "/etcdserverpb.Auth/Authenticate"},
     {"/v3/auth/role/get", "/etcdserverpb.Auth/RoleGet"},
@@ -29,6 +30,8 @@ constexpr ApiRoute kReadRoutes[] = {
     {"/v3/keyway/keys/find", "/keywaypb.Keys/FindKeys"},
     {"/v3/keyway/keys/list", "/keywaypb.Keys/ListKeys"},
     {"/v3/keyway/limits/list", "/keywaypb.Limits/ListLimits"},
+    {"/v3/keyway/logout", "/keywaypb.Session/LogOut"},
+    {"/v3/keyway/prefixes/own", "/keywaypb.Session/ListOwnClosedPrefixes"},
     {"/v3/keyway/quotas/list", "/keywaypb.Quotas/ListQuotas"},
     {"/v3/keyway/records", "/keywaypb.Recorder/ReadRecords"},
     {"/v3/keyway/settings/list", "/keywaypb.Settings/ListSettings"},

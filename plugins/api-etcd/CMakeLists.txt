@@ -26,6 +26,7 @@ keyway_plugin(NAME api-etcd
   rpcs/reflection.cc rpcs/rpc_auth.cc rpcs/rpc_failover.cc rpcs/rpc_inspect.cc rpcs/rpc_limits.cc
   rpcs/rpc_quotas.cc rpcs/rpc_records.cc rpcs/rpc_settings.cc rpcs/rpc_times.cc rpcs/rpc_top.cc rpcs/rpc_upgrade.cc
   rpcs/rpc_prefixes.cc rpcs/rpc_restore.cc sockets/endpoints.cc sockets/listener.cc
+  rpcs/rpc_session.cc
   LIBS keyway_limits keyway_release keyway_text keyway_tls_socket keyway_doctor keyway_etcd_codec keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
        OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY} absl::btree absl::hash
        nlohmann_json::nlohmann_json)

@@ -265,6 +265,7 @@ int32_t Authenticator::AnswerToken(const kw_evidence& evidence, kw_principal* ou
   out->shown_at = user.revision;
   out->holds_ns = user.holds_ns;
   if (user.lifetime_ns != 0) out->lifetime_ns = user.lifetime_ns;
+  if (purpose == kTokenLogoutCheck && !options_.has_jwt) out->lifetime_ns = options_.token_ttl_ns + kHoldsNsMax;
   return KW_OK;
 }
 

@@ -58,7 +58,8 @@ bool IsOfClientRequests(const kw_sample& sample) {
   const std::string_view service = FindLabel(sample, "grpc_service"),
                          method = FindLabel(sample, "grpc_method");
   const bool is_polling = service == "keywaypb.Inspect" || service == "keywaypb.Recorder" ||
-                          method == "Top" || method == "ListLimits" || method == "ListSettings";
+                          method == "Top" || method == "ListLimits" || method == "ListSettings" ||
+                          method == "ListOwnClosedPrefixes";
   return FindLabel(sample, "grpc_type") == "unary" && !is_polling;
 }
 

@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "doctor/format.h"
 #include "keyway/closed_prefix.h"
+#include "keyway/ended_token.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/features.h"
 #include "keyway/message_fields.hpp"
@@ -252,6 +253,7 @@ class PrefixCopyPlanner {
         for (const Fork& fork : DecodeHistory(value)) copy_.source_ids.insert(fork.id);
       }
       if (kind == KW_RULE_HISTORY || kind == KW_RULE_FAILOVER || kind == KW_RULE_RESTORE) return;
+      if (kind == kRuleEndedToken) return;  // The new cluster accepts none of the source's tokens.
       copy_.rules.push_back({kind, std::string(name), std::string(value), IsRuleKept(kind, name)});
       if (kind != KW_RULE_CLOSED_PREFIX || !copy_.rules.back().is_kept) return;
       copy_.warnings.push_back(

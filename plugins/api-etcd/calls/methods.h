@@ -101,6 +101,8 @@ KW_COLD_RPCS(KW_IS_READ_OR_SMALL_)
   RPC(UserAdd, "etcdserverpb.Auth", "/v3/auth/user/add", kUnary, kProposed, kSmall)                        \
   RPC(UserChangePassword, "etcdserverpb.Auth", "/v3/auth/user/changepw", kUnary, kProposed, kSmall)        \
   RPC(Failover, "keywaypb.Failover", "/v3/keyway/site/failover", kUnary, kOnLearner, kSmall)               \
+  RPC(LogOut, "keywaypb.Session", "/v3/keyway/logout", kUnary, 0, kSmall)                                  \
+  RPC(ListOwnClosedPrefixes, "keywaypb.Session", "/v3/keyway/prefixes/own", kUnary, kOnLearner, kManyKeys) \
   RPC(Lock, "v3lockpb.Lock", "/v3/lock/lock", kUnary, 0, kSmall)                                           \
   RPC(Unlock, "v3lockpb.Lock", "/v3/lock/unlock", kUnary, 0, kSmall)                                       \
   RPC(Campaign, "v3electionpb.Election", "/v3/election/campaign", kUnary, 0, kSmall)                       \

@@ -82,6 +82,7 @@ void AddToFigures(const ReportJson& sample, keywaypb::MemberReport* out) {
   auto& figures = *out->mutable_figures();
   const bool is_polling =
       labels.value("grpc_service", "") == "keywaypb.Inspect" || labels.value("grpc_method", "") == "Top" ||
+      labels.value("grpc_method", "") == "ListOwnClosedPrefixes" ||
       labels.value("grpc_method", "") == "ListLimits" || labels.value("grpc_method", "") == "ListSettings" ||
       labels.value("grpc_service", "") == "keywaypb.Recorder";
   if (labels.value("grpc_type", "") == "unary" && !is_polling) {

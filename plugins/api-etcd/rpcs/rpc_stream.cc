@@ -15,6 +15,7 @@
 #include "rpcs/reflection.h"
 #include "rpcs/rpc_auth.h"
 #include "rpcs/rpc_failover.h"
+#include "rpcs/rpc_session.h"
 #include "rpcs/rpc_snapshot.h"
 #include "rpcs/rpc_unary.h"
 #include "calls/watch_stream.h"
@@ -49,6 +50,10 @@ std::unique_ptr<StreamHandler> MakeStreamHandler(Stream* stream) {
       return MakePasswordHandler(stream);
     case Rpc::kFailover:
       return MakeFailoverHandler(stream);
+    case Rpc::kLogOut:
+      return MakeLogoutHandler(stream);
+    case Rpc::kListOwnClosedPrefixes:
+      return MakeOwnClosedPrefixesHandler(stream);
     case Rpc::kLock:
     case Rpc::kUnlock:
     case Rpc::kCampaign:

@@ -17,4 +17,9 @@ inline constexpr std::string_view kTokenCheckOnly = "check-only";
 inline constexpr std::string_view kTokenStreamCheck = "stream-check";
 inline constexpr std::string_view kTokenStreamUse = "stream-use";
 
+// This value means that the client is logging out. An authenticator whose tokens expire when idle sets `lifetime_ns` to the
+// longest time for which any member accepts the token without another use. The cluster then refuses that exact token. If an
+// authenticator ignores the value, a logout does not end its tokens.
+inline constexpr std::string_view kTokenLogoutCheck = "logout-check";
+
 }  // namespace keyway

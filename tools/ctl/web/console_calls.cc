@@ -164,6 +164,10 @@ void ConsoleCalls::Forward(const PageRequest& request, BrowserResponse* response
   if (const std::string error = ParsePageRequests(request.body, call.get()); !error.empty()) {
     return SetHttpError(response, 400, KW_INVALID_ARGUMENT, error);
   }
+  if (call->token.empty() && name == "keywaypb.Session.LogOut") {
+    return SetHttpError(response, 400, KW_INVALID_ARGUMENT,
+                        "the page has no token of its own, and cannot end that of keywayctl console");
+  }
   // A page that logs in by itself must not depend on the command's password, which it may have changed.
   const bool logs_in = call->token.empty() && name != "etcdserverpb.Auth.Authenticate" &&
                        context_.flags.token.empty() && !context_.flags.user.empty();
