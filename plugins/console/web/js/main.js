@@ -2,7 +2,7 @@
 // Starts the console: configuration, login and routing.
 import { Code, credentials, hasCode } from "./api/http.js";
 import { monitor } from "./api/monitor.js";
-import { fetchIdentity, isAnonymous, loadConfig, session } from "./api/session.js";
+import { describeRights, fetchIdentity, isAnonymous, loadConfig, session } from "./api/session.js";
 import { endSsoSession, takeIssuerResponse } from "./api/sso.js";
 import { Route } from "./lib/route.js";
 import { createSignalSequence } from "./lib/tasks.js";
@@ -16,7 +16,8 @@ import { showSettings } from "./pages/settings.js";
 import { showUsage } from "./pages/usage.js";
 import { h, setChildren } from "./ui/dom.js";
 import { requestLogin } from "./ui/login.js";
-import { mayLeave } from "./ui/navigation.js";
+import { endToken } from "./ui/logout.js";
+import { isIdle, mayLeave, reloadOnOwnLink } from "./ui/navigation.js";
 import { applyTheme, createShell } from "./ui/shell.js";
 import { renderEmpty, renderError, renderLoading } from "./ui/states.js";
 
@@ -78,7 +79,17 @@ function startRouter(shell, signal) {
     if (current) shell.main.focus();
     current = { page: route.page, hash: location.hash, showView: page?.show(container, route, pageSignal) };
   };
+  // Every page shows and offers only what the caller's rights allow, so other rights need a new page.
+  let rights = describeRights();
+  const followRights = () => {
+    if (rights === describeRights() || !isIdle()) return;
+    rights = describeRights();
+    current = null;
+    showRoute();
+  };
+  monitor.addEventListener("poll", followRights, { signal });
   addEventListener("hashchange", showRoute, { signal });
+  addEventListener("click", reloadOnOwnLink, { signal });
   showRoute();
 }
 
@@ -93,22 +104,27 @@ async function renewLogin() {
     credentials.token ? "Your session has expired." : "This cluster now requires a login.",
     { keepsPage: true },
   );
+  await (session.identity.user === user ? monitor.pollIdentity() : showConsole());
   app.hidden = false;
-  if (session.identity.user !== user) showConsole();
 }
 
-function logOut() {
+async function logOut() {
   if (!mayLeave()) return;
   const href = endSsoSession();
+  const { token } = credentials;
   credentials.token = "";
+  nextSessionSignal();
+  app.replaceChildren();
+  const outcome = await endToken(gate, token);
   const link = h("a", { href, target: "_blank", rel: "noopener" }, "Log out of the issuer too");
-  void start({ reason: href ? ["You are logged out of Keyway. ", link] : undefined });
+  await start({ reason: [`You are logged out of Keyway. ${outcome} `, href && link] });
 }
 
-function showConsole() {
+async function showConsole() {
   const signal = nextSessionSignal();
   monitor.addEventListener("expired", renewLogin, { signal });
-  monitor.start(signal);
+  await monitor.start(signal);
+  if (signal.aborted) return;
   const shell = createShell(PAGES, credentials.token ? logOut : null, signal);
   app.replaceChildren(shell.element);
   startRouter(shell, signal);
@@ -142,7 +158,7 @@ async function start({ reason, finishLogin } = {}) {
   gate.replaceChildren();
   if (isAnonymous(session.identity))
     await requestLogin(gate, reason ?? `The cluster at ${location.host} requires a login.`, { ssoError });
-  showConsole();
+  await showConsole();
 }
 
 applyTheme();

@@ -1,33 +1,74 @@
 // SPDX-License-Identifier: Apache-2.0
-// Interprets the closed prefixes of the cluster report, which only an administrator receives.
-import { fromBase64, hasPrefix } from "../lib/bytes.js";
+// The closed prefixes that overlap the caller's permissions. The monitor keeps them current.
+import { compareBytes, findPrefixEnd, fromBase64, hasPrefix } from "../lib/bytes.js";
+import { call, Code, hasCode } from "./http.js";
 
-/** @import { ClosedPrefix, ClusterReport } from "./messages.js" */
+/** @import { PrefixRules } from "./messages.js" */
+/** @import { KeyRange } from "./session.js" */
+/** @typedef {{prefix: Uint8Array, end: Uint8Array, isPurged: boolean, revision: string}} Rule */
+
+/** @type {Rule[]} Only the outermost, in key order. */
+let rules = [];
+
+/** Dispatches "change" when a prefix has been closed, purged or reopened. */
+export const closedChanges = new EventTarget();
+
+/** @param {Rule[]} list */
+export const describeRules = (list) => list.map(({ prefix, isPurged }) => `${prefix} ${isPurged}`).join(";");
+
+/** @param {PrefixRules} response */
+export function setClosedPrefixes({ prefixes = [] }) {
+  const before = describeRules(rules);
+  rules = [];
+  for (const rule of prefixes) {
+    const [prefix, outer] = [fromBase64(rule.prefix), rules.at(-1)];
+    if (outer && hasPrefix(prefix, outer.prefix)) continue;
+    const { is_purged: isPurged = false, revision = "0" } = rule;
+    rules.push({ prefix, end: findPrefixEnd(prefix), isPurged, revision });
+  }
+  if (describeRules(rules) !== before) closedChanges.dispatchEvent(new Event("change"));
+}
+
+/** @param {AbortSignal} [signal] */
+export async function loadClosedPrefixes(signal) {
+  try {
+    setClosedPrefixes(/** @type {PrefixRules} */ (await call("keyway/prefixes/own", {}, { signal })));
+  } catch (error) {
+    // During an upgrade, `keywayctl console` may reach a member that lacks this call.
+    if (!hasCode(error, Code.UNIMPLEMENTED)) throw error;
+  }
+}
 
 /**
- * Returns the outermost closed or purged prefix that holds a key or a prefix.
- * @param {ClusterReport | null} report
+ * Returns the closed or purged prefix that holds a key or a prefix.
  * @param {Uint8Array} key
  */
-export const findClosedPrefix = (report, key) =>
-  report?.closed_prefixes?.find(
-    ({ prefix, state }) => state !== "reopened" && hasPrefix(key, fromBase64(prefix)),
-  );
+export const findClosedPrefix = (key) => rules.find(({ prefix }) => hasPrefix(key, prefix));
 
 /**
- * Returns the closed prefixes that lie inside a prefix or hold it. Those with clients come first.
- * @param {ClusterReport | null} report
- * @param {Uint8Array} openPrefix
+ * Returns the closed prefixes that overlap a range. Each of them refuses a write of that range.
+ * @param {KeyRange} range
  */
-export const listClosedPrefixes = (report, openPrefix) =>
-  (report?.closed_prefixes ?? [])
-    .filter(
-      ({ prefix }) => hasPrefix(fromBase64(prefix), openPrefix) || hasPrefix(openPrefix, fromBase64(prefix)),
-    )
-    .sort((left, right) => Number(isInUse(right)) - Number(isInUse(left)));
+export const listClosedPrefixes = ({ start, end }) =>
+  rules.filter((rule) => compareBytes(start, rule.end) < 0 && (!end || compareBytes(rule.prefix, end) < 0));
 
-/** @param {ClosedPrefix} closed */
-export const isInUse = ({ clients = [], has_more_clients = false }) => clients.length > 0 || has_more_clients;
+/**
+ * Returns the parts of a range that lie outside all closed prefixes.
+ * @param {KeyRange} range
+ */
+export function cutToOpenRanges({ start, end }) {
+  /** @type {KeyRange[]} */
+  const parts = [];
+  for (const rule of listClosedPrefixes({ start, end })) {
+    if (compareBytes(start, rule.prefix) < 0) parts.push({ start, end: rule.prefix });
+    start = rule.end;
+  }
+  if (!end || compareBytes(start, end) < 0) parts.push({ start, end });
+  return parts;
+}
 
-/** @param {ClosedPrefix} closed */
-export const describeState = ({ state = "" }) => state.charAt(0).toUpperCase() + state.slice(1);
+/**
+ * Returns whether one closed prefix holds the whole range, and therefore refuses to read or watch it.
+ * @param {KeyRange} range
+ */
+export const isClosedRange = (range) => cutToOpenRanges(range).length === 0;

@@ -7,9 +7,11 @@ export const Code = {
   DEADLINE_EXCEEDED: 4,
   NOT_FOUND: 5,
   PERMISSION_DENIED: 7,
+  RESOURCE_EXHAUSTED: 8,
   FAILED_PRECONDITION: 9,
   ABORTED: 10,
   OUT_OF_RANGE: 11,
+  UNIMPLEMENTED: 12,
   INTERNAL: 13,
   UNAVAILABLE: 14,
   UNAUTHENTICATED: 16,
@@ -114,7 +116,8 @@ function setAuthorization(headers, value) {
  * @param {string} token
  */
 export async function post(path, messages, signal, token = credentials.token) {
-  // The second field lets a view include the keys of closed prefixes, which the pages mark as such.
+  // The second field lets a view include the keys of closed prefixes, which the pages mark as such. It also keeps
+  // the user off the list of a closed prefix's clients.
   const headers = new Headers({
     "Content-Type": "application/json",
     "Grpc-Metadata-Keyway-Accept-Closed": "1",

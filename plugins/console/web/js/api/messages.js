@@ -105,6 +105,7 @@
  * @property {string} [since_ms]
  * @property {string} [client]
  */
+/** @typedef {{prefixes?: {prefix?: string, is_purged?: boolean, revision?: string}[]}} PrefixRules */
 /** @typedef {{name?: string, state?: string, promise?: string, detail?: string}} Check */
 /**
  * @typedef {object} ClosedPrefix

@@ -1,25 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// Polls the member that serves the page for the caller's rights and the cluster report.
+// Polls the member that serves the page for the caller's rights, the closed prefixes and the cluster report.
 import { formatPlural } from "../lib/format.js";
 import { repeat } from "../lib/tasks.js";
+import { closedChanges, loadClosedPrefixes, setClosedPrefixes } from "./closed.js";
 import { ApiError, call, Code, credentials, hasCode, isLeaderless, setLeaderKnown } from "./http.js";
 import { localWrites } from "./keys.js";
-import { fetchIdentity, isAnonymous, session } from "./session.js";
+import { describeRights, fetchIdentity, isAnonymous, session } from "./session.js";
 
-/** @import { ClusterReport, Identity, MemberReport } from "./messages.js" */
+/** @import { ClusterReport, MemberReport } from "./messages.js" */
 
 const POLL_INTERVAL_MS = 2000;
 
-/** @param {Identity} identity */
-const describeRights = (identity) => JSON.stringify({ ...identity, header: undefined });
-
 /**
- * Dispatches "report" when `report` or an error has changed, "revision" when keys may have changed, "identity" when the
- * caller's rights have changed, and "expired" when the caller must log in.
+ * Dispatches "report" when `report` or an error has changed, "revision" when the visible keys may have changed, "poll" each
+ * time that the caller's rights and closed prefixes have been read, and "expired" when the caller must log in.
  */
 class Monitor extends EventTarget {
-  /** @type {ClusterReport | null} */
+  /** @type {ClusterReport | null} It is null while the member does not respond, so no view can show an old one. */
   report = null;
+  /** @type {string[]} The members' client URLs in the last report. */
+  clientUrls = [];
   /** @type {unknown} Why the last attempt to get a report failed. */
   reportError = null;
   /** @type {unknown} Why the member did not respond. */
@@ -38,26 +38,29 @@ class Monitor extends EventTarget {
   async runAccessChange(change) {
     this.#isChangingAccess = true;
     const result = await change().finally(() => (this.#isChangingAccess = false));
-    await this.#pollIdentity();
+    await this.pollIdentity();
     return result;
   }
 
   /** @param {AbortSignal} [signal] */
-  async #pollIdentity(signal) {
+  async pollIdentity(signal) {
     const { token } = credentials;
     try {
       const identity = await fetchIdentity(undefined, signal);
       if (isAnonymous(identity)) throw new ApiError(Code.UNAUTHENTICATED, "authentication is enabled");
       const hasChanged =
         this.connectionError || identity.header?.revision !== session.identity.header?.revision;
-      const hasOtherRights = describeRights(identity) !== describeRights(session.identity);
+      await loadClosedPrefixes(signal);
+      if (token !== credentials.token) return;
+      const rights = describeRights();
       session.identity = identity;
       this.connectionError = null;
-      if (hasChanged) this.dispatchEvent(new Event("revision"));
-      if (hasOtherRights) this.dispatchEvent(new Event("identity"));
+      if (hasChanged || rights !== describeRights()) this.dispatchEvent(new Event("revision"));
+      this.dispatchEvent(new Event("poll"));
     } catch (error) {
       if (signal?.aborted || this.#isChangingAccess || token !== credentials.token) return;
       this.connectionError = error;
+      this.report = null;
       this.dispatchEvent(new Event(hasCode(error, Code.UNAUTHENTICATED) ? "expired" : "report"));
     }
   }
@@ -67,28 +70,35 @@ class Monitor extends EventTarget {
     try {
       this.report = /** @type {ClusterReport} */ (await call("keyway/cluster/inspect", {}, { signal }));
       this.reportError = null;
+      this.clientUrls = listMembers().flatMap(({ member }) => member.clientURLs ?? []);
       const timeMs = findServingMember()?.time_ms;
       if (timeMs) this.clockOffsetMs = Number(timeMs) - Date.now();
     } catch (error) {
       if (signal?.aborted) return;
       this.reportError = error;
-      if (hasCode(error, Code.PERMISSION_DENIED)) this.report = null;
+      this.report = null;
     }
     const wasLeaderless = isLeaderless();
-    setLeaderKnown(!this.report || Boolean(this.report.leader));
+    if (this.report) setLeaderKnown(Boolean(this.report.leader));
+    else if (hasCode(this.reportError, Code.PERMISSION_DENIED)) setLeaderKnown(true);
     if (wasLeaderless !== isLeaderless()) this.dispatchEvent(new Event("revision"));
     this.dispatchEvent(new Event("report"));
   }
 
   /**
-   * Forgets what an earlier login has seen, and polls until the signal aborts.
+   * Forgets what an earlier login has seen, and polls until the signal aborts. It resolves once the closed prefixes are
+   * known, so that the first view offers nothing that they refuse.
    * @param {AbortSignal} signal
    */
-  start(signal) {
-    this.report = this.reportError = null;
+  async start(signal) {
+    this.report = this.reportError = this.connectionError = null;
     setLeaderKnown(true);
-    localWrites.addEventListener("write", () => this.dispatchEvent(new Event("revision")), { signal });
-    void repeat(POLL_INTERVAL_MS, signal, () => this.#pollIdentity(signal));
+    setClosedPrefixes({});
+    await loadClosedPrefixes(signal).catch(() => {}); // The first poll reports the error.
+    const onChange = () => this.dispatchEvent(new Event("revision"));
+    localWrites.addEventListener("write", onChange, { signal });
+    closedChanges.addEventListener("change", onChange, { signal });
+    void repeat(POLL_INTERVAL_MS, signal, () => this.pollIdentity(signal));
     void repeat(POLL_INTERVAL_MS, signal, async () => {
       // A caller without the right would only fill the audit log with refusals.
       if (!hasCode(this.reportError, Code.PERMISSION_DENIED) || session.identity.is_admin)

@@ -2,6 +2,7 @@
 // The console's configuration and the caller's identity. The server enforces every right; the pages use this module only
 // to hide actions that would fail.
 import { compareBytes, concatBytes, findPrefixEnd, fromBase64, hasPrefix } from "../lib/bytes.js";
+import { isClosedRange, listClosedPrefixes } from "./closed.js";
 import { ApiError, call, Code, credentials } from "./http.js";
 
 /** @import { Config, Identity, Permission } from "./messages.js" */
@@ -33,6 +34,9 @@ export const fetchIdentity = async (token, signal) =>
 
 /** @param {Identity} identity */
 export const isAnonymous = (identity) => Boolean(identity.auth_enabled) && !identity.user;
+
+/** Returns a text that changes whenever the caller's name, roles or permissions do. */
+export const describeRights = () => JSON.stringify({ ...session.identity, header: undefined });
 
 /** @param {string} token */
 export async function logInWithToken(token) {
@@ -131,8 +135,8 @@ export function hasRight(range, right) {
  * @param {KeyRange} range
  */
 export const mayChange = (range) =>
-  !session.config.read_only && hasRight(range, "WRITE") && hasRight(range, "READ");
+  !session.config.read_only && hasRight(range, "WRITE") && hasRight(range, "READ") && listClosedPrefixes(range).length === 0;
 
 /** @param {Uint8Array} prefix */
 export const mayCreateUnder = (prefix) =>
-  !session.config.read_only && cutToPermissions(toPrefixRange(prefix), "WRITE").length > 0;
+  !session.config.read_only && cutToPermissions(toPrefixRange(prefix), "WRITE").some((range) => !isClosedRange(range));

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Follows the changes of key ranges. All ranges of a view share one connection.
 import { sleep } from "../lib/tasks.js";
+import { isClosedRange, loadClosedPrefixes } from "./closed.js";
 import { ApiError, Code, hasCode, isTransient, readStream } from "./http.js";
 import { encodeRange, readRange, toVersion } from "./keys.js";
 
@@ -32,20 +33,27 @@ export const toCancelError = (response) =>
   new ApiError(Code.INTERNAL, `the server ended the watch: ${response.cancel_reason ?? "no reason given"}`);
 
 /**
- * A watch inside a closed prefix ends as compacted, however often it resumes. Only a read gets the reason.
+ * A watch inside a closed prefix ends as compacted, however often it resumes. Only a read gets the reason. This returns
+ * whether the range is closed, and throws a refusal that no closed prefix explains.
  * @param {KeyRange} range
  * @param {AbortSignal} signal
  */
-async function throwIfClosed(range, signal) {
+async function checkIsClosed(range, signal) {
+  const probe = () => readRange({ ...encodeRange(range), count_only: true }, signal);
   try {
-    await readRange({ ...encodeRange(range), count_only: true }, signal);
+    await probe();
+    return false;
   } catch (error) {
-    if (signal.aborted || hasCode(error, Code.FAILED_PRECONDITION)) throw error;
+    if (!hasCode(error, Code.FAILED_PRECONDITION)) return false;
   }
+  await loadClosedPrefixes(signal);
+  if (!isClosedRange(range)) await probe(); // It succeeds if the prefix has been reopened meanwhile.
+  return true;
 }
 
 /**
- * Reports changes until the signal aborts. After a lost connection it resumes where it stopped.
+ * Reports changes until the signal aborts. After a lost connection it resumes where it stopped. It leaves out the ranges
+ * that lie inside a closed prefix, so that they do not end the others.
  * @param {KeyRange[]} ranges
  * @param {bigint} startRevision 0 starts now.
  * @param {AbortSignal} signal
@@ -54,19 +62,15 @@ async function throwIfClosed(range, signal) {
 export async function followChanges(ranges, startRevision, signal, watcher) {
   const nextRevisions = ranges.map(() => startRevision);
   while (!signal.aborted) {
-    const requests = ranges.map((range, i) => ({
-      create_request: {
-        ...encodeRange(range),
-        watch_id: i + 1,
-        start_revision: nextRevisions[i],
-        filters: watcher.filters,
-      },
-    }));
+    const requests = ranges.flatMap((range, i) => {
+      const fields = { watch_id: i + 1, start_revision: nextRevisions[i], filters: watcher.filters };
+      return isClosedRange(range) ? [] : { create_request: { ...encodeRange(range), ...fields } };
+    });
     try {
-      for await (const response of openWatch(requests, signal)) {
+      for await (const response of requests.length > 0 ? openWatch(requests, signal) : []) {
         const i = Number(response.watch_id) - 1;
         if (response.compact_revision) {
-          await throwIfClosed(ranges[i], signal);
+          if (await checkIsClosed(ranges[i], signal)) break;
           nextRevisions[i] = BigInt(response.compact_revision);
           watcher.onGap();
           break;

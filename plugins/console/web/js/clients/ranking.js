@@ -8,7 +8,7 @@ import { formatBytes, formatCount, formatRate } from "../lib/format.js";
 import { toParameters } from "../lib/period.js";
 import { formatRoute } from "../lib/route.js";
 import { decodeStrictly, escapeName } from "../lib/text.js";
-import { h, renderName, renderText } from "../ui/dom.js";
+import { h, renderMessage, renderName } from "../ui/dom.js";
 import { renderNotice } from "../ui/states.js";
 import { ACTIONS, renderCard, renderRowAction, renderStats, renderTable } from "../ui/widgets.js";
 
@@ -98,7 +98,7 @@ function toSelector(field, name) {
 /** @param {MemberLoad} member */
 const renderMissingMember = ({ name = "", error }) =>
   error &&
-  renderNotice("warn", "Member ", renderName(name), " is missing from the ranking: ", renderText(error));
+  renderNotice("warn", "Member ", renderName(name), " is missing from the ranking: ", renderMessage(error));
 
 /** @param {MemberLoad} member */
 const renderUnenforced = ({ name = "", error, enforces_limits }) =>

@@ -3,7 +3,7 @@
 import { formatCount, formatMoment, formatPlural } from "../lib/format.js";
 import { toParameters } from "../lib/period.js";
 import { formatRoute } from "../lib/route.js";
-import { h, renderName, renderText } from "../ui/dom.js";
+import { h, renderMessage, renderName } from "../ui/dom.js";
 import { renderCard } from "../ui/widgets.js";
 
 /** @import { RecordedEvent } from "../api/records.js" */
@@ -47,7 +47,7 @@ function renderEvent(event) {
         "span",
         {},
         !is_cluster_wide && [h("strong", {}, names), ": "],
-        renderText(text),
+        renderMessage(text),
         is_cluster_wide && h("small", { class: "muted" }, " · seen by ", names),
       ),
     ),

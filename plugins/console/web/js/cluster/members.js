@@ -7,7 +7,7 @@ import { formatBytes, formatCount, formatDuration, formatId, formatPercent } fro
 import { formatRoute } from "../lib/route.js";
 import { escapeName } from "../lib/text.js";
 import { confirmAction } from "../ui/confirm.js";
-import { h, renderName, renderText } from "../ui/dom.js";
+import { h, renderMessage, renderName, renderText } from "../ui/dom.js";
 import { navigate } from "../ui/navigation.js";
 import { renderEmpty, renderNotice } from "../ui/states.js";
 import {
@@ -216,7 +216,7 @@ export function createMemberView(id) {
         renderNotice(
           isUnreachable(report) ? "bad" : "neutral",
           h("strong", {}, "This member sent no report: "),
-          renderText(error),
+          renderMessage(error),
         ),
       h("div", { class: "card padded stack" }, identity, !error && state),
     ];

@@ -6,7 +6,7 @@ import { session } from "../api/session.js";
 import { fetchRanking, renderTopClients } from "../clients/ranking.js";
 import { toInterval } from "../lib/period.js";
 import { createSignalSequence, repeat } from "../lib/tasks.js";
-import { h, renderName, renderText, updateChildren } from "../ui/dom.js";
+import { h, renderMessage, renderName, updateChildren } from "../ui/dom.js";
 import { describeError, renderLoading, renderNotice } from "../ui/states.js";
 import { renderCard } from "../ui/widgets.js";
 import { CHARTED_SERIES, createCharts } from "./charts.js";
@@ -38,7 +38,7 @@ function renderMissingRecords(members) {
       .filter((member) => member.error === error)
       .map((member, i) => [i > 0 && ", ", renderName(getRecordName(member))]),
     ": ",
-    renderText(error.replace(/\.?$/, ". ")),
+    renderMessage(error.replace(/\.?$/, ". ")),
   ]);
   return sentences.length > 0 && renderNotice("neutral", sentences);
 }

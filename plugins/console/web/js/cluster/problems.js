@@ -6,7 +6,7 @@ import { mayAdminister } from "../api/session.js";
 import { fromBase64 } from "../lib/bytes.js";
 import { formatClock, formatDuration, formatMoment, formatPlural } from "../lib/format.js";
 import { confirmAction } from "../ui/confirm.js";
-import { h, renderName, renderText } from "../ui/dom.js";
+import { h, renderMessage, renderName, renderText } from "../ui/dom.js";
 import { renderBadge, renderButton, renderCard, renderTable } from "../ui/widgets.js";
 import { renderMomentLink } from "./events.js";
 
@@ -24,13 +24,6 @@ const CHECK_STATES = [
   ["could_not_run", "Not checked", "warn"],
   ["verified", "Verified", "good"],
 ];
-
-/**
- * Renders a message in which backticks enclose commands.
- * @param {string} text
- */
-const renderAdvice = (text) =>
-  text.split("`").map((part, i) => (i % 2 === 0 ? renderText(part) : h("code", {}, renderText(part))));
 
 /** @param {Alarm[]} alarms They are of one kind. */
 function renderAlarm(alarms) {
@@ -90,12 +83,12 @@ function renderFinding({ member = "", finding = "", advice = "", name, severity,
     h(
       "span",
       { class: "finding-text" },
-      h("strong", {}, renderSubject(member), " ", renderAdvice(finding)),
+      h("strong", {}, renderSubject(member), " ", renderMessage(finding)),
       h(
         "span",
         { class: "finding-next muted" },
         client && ["Client ", renderName(client), " · "],
-        renderAdvice(advice),
+        renderMessage(advice),
       ),
     ),
     since_ms && h("small", { class: "muted" }, `since ${formatMoment(Number(since_ms))}`),
@@ -129,9 +122,9 @@ function renderChecks(checks) {
         h(
           "span",
           {},
-          renderAdvice(promise),
+          renderMessage(promise),
           " ",
-          detail && h("span", { class: "muted" }, renderAdvice(detail)),
+          detail && h("span", { class: "muted" }, renderMessage(detail)),
         ),
       ),
     ),

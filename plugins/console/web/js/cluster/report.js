@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 // Connects a view to the cluster report, which the monitor renews every two seconds.
-import { Code, hasCode } from "../api/http.js";
 import { monitor } from "../api/monitor.js";
 import { updateChildren } from "../ui/dom.js";
 import { renderError, renderLoading } from "../ui/states.js";
@@ -12,17 +11,14 @@ import { renderError, renderLoading } from "../ui/states.js";
  * @param {HTMLElement} container
  * @param {AbortSignal} signal
  * @param {(report: ClusterReport) => Child} render
+ * @param {HTMLElement[]} dependents Other elements that `render` fills. They are hidden while there is no report.
  */
-export function followReport(container, signal, render) {
+export function followReport(container, signal, render, ...dependents) {
   const update = () => {
-    const { report, reportError } = monitor;
-    // The banner of the shell already explains a lost connection, so the last report stays visible.
-    const isFailing =
-      reportError && (!report || !hasCode(reportError, Code.UNAVAILABLE, Code.UNAUTHENTICATED));
-    updateChildren(
-      container,
-      isFailing ? renderError(reportError) : report ? render(report) : renderLoading(),
-    );
+    const { report } = monitor;
+    const error = monitor.reportError ?? monitor.connectionError;
+    for (const element of dependents) element.hidden = !report;
+    updateChildren(container, report ? render(report) : error ? renderError(error) : renderLoading());
   };
   monitor.addEventListener("report", update, { signal });
   update();

@@ -3,7 +3,7 @@
 import { formatDuration, formatMoment, formatPlural } from "../lib/format.js";
 import { toPosition } from "../lib/period.js";
 import { renderTimeAxis } from "../ui/chart.js";
-import { h, renderName, renderText, svg } from "../ui/dom.js";
+import { h, renderMessage, renderName, svg } from "../ui/dom.js";
 import { renderCard } from "../ui/widgets.js";
 import { renderMomentLink } from "./events.js";
 
@@ -41,8 +41,8 @@ function renderIncident(period, { fromMs, toMs, tone, text, details }) {
   const line = h(
     "span",
     {},
-    h("strong", {}, renderText(text)),
-    h("span", { class: "muted" }, renderText(rest)),
+    h("strong", {}, renderMessage(text)),
+    h("span", { class: "muted" }, renderMessage(rest)),
   );
   line.title = line.textContent ?? "";
   const duration = seconds > 0 && formatDuration(seconds) + (toMs >= period.toMs ? " or more" : "");

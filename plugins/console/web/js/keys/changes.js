@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 // The feed of changes under a prefix. It shows no values, so it cannot show a secret.
-import { cutToPermissions, toPrefixRange } from "../api/session.js";
 import { followChanges } from "../api/watch.js";
 import { formatBytes, formatClock, formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
@@ -11,6 +10,7 @@ import { renderBadge, renderButton, renderTable } from "../ui/widgets.js";
 import { renderEntryLink } from "./links.js";
 
 /** @import { Version } from "../api/keys.js" */
+/** @import { KeyRange } from "../api/session.js" */
 /** @import { createLiveIndicator } from "./live.js" */
 /** @typedef {{key: Uint8Array, revision: bigint, number: bigint, size: number, timeMs: number}} Change */
 
@@ -32,21 +32,14 @@ const renderChange = ({ key, revision, number, size, timeMs }) => [
 
 /**
  * @param {HTMLElement} container
- * @param {Uint8Array} prefix
+ * @param {KeyRange[]} ranges
  * @param {ReturnType<typeof createLiveIndicator>} live
  * @param {AbortSignal} signal
  */
-export function showChanges(container, prefix, live, signal) {
-  const ranges = cutToPermissions(toPrefixRange(prefix), "READ");
-  if (ranges.length === 0) {
-    live.element.hidden = true;
-    return container.append(
-      renderEmpty("lock", "No permission", "Your roles allow reading no key with this prefix."),
-    );
-  }
+export function showChanges(container, ranges, live, signal) {
   /** @type {Change[]} */
   let shown = [];
-  let [count, renderedCount, hasGap, isPaused] = [0, -1, false, true];
+  let [count, rendered, hasGap, isPaused] = [0, "", false, true];
   const nextSignal = createSignalSequence(signal);
   const [summary, table] = [h("span", { class: "muted" }), h("div")];
 
@@ -72,15 +65,18 @@ export function showChanges(container, prefix, live, signal) {
     hasGap ||= isPaused;
     if (isPaused) return;
     const watcher = { onChanges, onState: live.showState, onGap: () => (hasGap = true) };
-    followChanges(ranges, 0n, watchSignal, watcher).catch(live.showFailure);
+    followChanges(ranges, 0n, watchSignal, watcher).catch((error) => {
+      hasGap = true;
+      live.showFailure(error);
+    });
   }
 
   const pause = renderButton("", togglePause);
   togglePause();
   container.append(h("div", { class: "card" }, h("header", {}, summary, pause), table));
   void repeat(RENDER_INTERVAL_MS, signal, async () => {
-    if (count === renderedCount) return;
-    renderedCount = count;
+    if (rendered === `${count} ${hasGap}`) return;
+    rendered = `${count} ${hasGap}`;
     const limit = count > shown.length ? ` The newest ${shown.length} are shown.` : "";
     summary.textContent = `${formatPlural(count, "change")} received.${limit}${hasGap ? " Some may have been missed." : ""}`;
     const waiting = renderEmpty(

@@ -1,20 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
 // The deletions under a prefix that the store's history still has. It shows no values, so it cannot show a secret.
-import { cutToPermissions, toPrefixRange } from "../api/session.js";
+import { findClosedPrefix } from "../api/closed.js";
 import { RevisionTimes } from "../api/times.js";
 import { followChanges } from "../api/watch.js";
 import { formatCount, formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
 import { repeat } from "../lib/tasks.js";
 import { h, updateChildren } from "../ui/dom.js";
-import { renderEmpty } from "../ui/states.js";
+import { reloadView } from "../ui/navigation.js";
+import { renderEmpty, renderError } from "../ui/states.js";
 import { ACTIONS, renderTable } from "../ui/widgets.js";
 import { renderEntryLink } from "./links.js";
 import { renderWriteTime } from "./time.js";
 
 /** @import { Version } from "../api/keys.js" */
+/** @import { KeyRange } from "../api/session.js" */
 /** @import { createLiveIndicator } from "./live.js" */
-/** @typedef {{keys: Uint8Array[], count: number}} Deletion The first keys that one revision deleted, and their number. */
+/**
+ * @typedef {object} Deletion The keys that one revision deleted.
+ * @property {Uint8Array[]} keys The first of them.
+ * @property {number} count
+ * @property {boolean} hasOpenKey One of them lies outside all closed prefixes, so it can be restored.
+ */
 
 const SHOWN_REVISIONS_MAX = 100;
 const SHOWN_KEYS_MAX = 8;
@@ -26,7 +33,7 @@ const RENDER_INTERVAL_MS = 300;
  * @param {Deletion} deletion
  * @param {RevisionTimes} times
  */
-function renderDeletion(prefix, revision, { keys, count }, times) {
+function renderDeletion(prefix, revision, { keys, count, hasOpenKey }, times) {
   const links = keys.map((key) =>
     h("div", {}, renderEntryLink({ key }, 0, { href: formatRoute("keys", { key, tab: "history" }) })),
   );
@@ -38,7 +45,7 @@ function renderDeletion(prefix, revision, { keys, count }, times) {
       count > keys.length && h("div", { class: "muted" }, `and ${formatCount(count - keys.length)} more`),
     ],
     String(revision),
-    h(
+    hasOpenKey && h(
       "a",
       { class: "button small", href, "aria-label": `Preview undo: revision ${revision}` },
       "Preview undo",
@@ -49,17 +56,11 @@ function renderDeletion(prefix, revision, { keys, count }, times) {
 /**
  * @param {HTMLElement} container
  * @param {Uint8Array} prefix
+ * @param {KeyRange[]} ranges
  * @param {ReturnType<typeof createLiveIndicator>} live
  * @param {AbortSignal} signal
  */
-export function showDeleted(container, prefix, live, signal) {
-  const ranges = cutToPermissions(toPrefixRange(prefix), "READ");
-  if (ranges.length === 0) {
-    live.element.hidden = true;
-    return container.append(
-      renderEmpty("lock", "No permission", "Your roles allow reading no key with this prefix."),
-    );
-  }
+export function showDeleted(container, prefix, ranges, live, signal) {
   /** @type {Map<bigint, Deletion>} The newest revision comes first. */
   let deletions = new Map();
   let [total, isDue] = [0, true];
@@ -69,7 +70,8 @@ export function showDeleted(container, prefix, live, signal) {
   /** @param {Version[]} changes */
   function onChanges(changes) {
     for (const { key, modRevision } of changes) {
-      const deletion = deletions.get(modRevision) ?? { keys: [], count: 0 };
+      const deletion = deletions.get(modRevision) ?? { keys: [], count: 0, hasOpenKey: false };
+      deletion.hasOpenKey ||= !findClosedPrefix(key);
       if (++deletion.count <= SHOWN_KEYS_MAX) deletion.keys.push(key);
       deletions.set(modRevision, deletion);
     }
@@ -81,7 +83,8 @@ export function showDeleted(container, prefix, live, signal) {
 
   function render() {
     const isCut = deletions.size === SHOWN_REVISIONS_MAX;
-    summary.textContent = `${formatPlural(total, "deletion")} since the last compaction.${isCut ? " The newest are shown." : ""}`;
+    // The server does not report the end of a replay, so a count of zero would prove nothing.
+    summary.textContent = total === 0 ? "Deletions since the last compaction" : `${formatPlural(total, "deletion")} since the last compaction.${isCut ? " The newest are shown." : ""}`;
     const rows = [...deletions].map(([revision, deletion]) =>
       renderDeletion(prefix, revision, deletion, times),
     );
@@ -98,8 +101,12 @@ export function showDeleted(container, prefix, live, signal) {
   }
 
   const watcher = { onChanges, onState: live.showState, onGap() {}, filters: ["NOPUT"] };
-  followChanges(ranges, 1n, signal, watcher).catch(live.showFailure);
-  container.append(h("div", { class: "card" }, h("header", {}, summary), table));
+  const card = h("div", { class: "card" }, h("header", {}, summary), table);
+  followChanges(ranges, 1n, signal, watcher).catch((error) => {
+    live.showFailure(error);
+    card.replaceChildren(renderError(error, reloadView));
+  });
+  container.append(card);
   void repeat(RENDER_INTERVAL_MS, signal, async () => {
     if (!isDue) return;
     isDue = false;

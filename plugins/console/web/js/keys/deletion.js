@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Confirms the deletion of a key or of a prefix.
-import { deleteKey, deletePrefix, encodeRange, readRange } from "../api/keys.js";
+import { deleteKey, deletePrefix, encodeRange, readKey, readRange } from "../api/keys.js";
 import { toPrefixRange } from "../api/session.js";
 import { KUBERNETES_PREFIX } from "../decode/value.js";
 import { hasPrefix } from "../lib/bytes.js";
@@ -39,6 +39,8 @@ export const confirmKeyDeletion = (version) =>
     action: "Delete key",
     async run() {
       if (await deleteKey(version)) return "Deleted";
+      // The response to an earlier attempt may have been lost.
+      if (!(await readKey(version.key)).version) return "The key is already deleted";
       throw new Error(
         `the key has changed since revision ${version.modRevision}, so it was not deleted. Review it again`,
       );
@@ -51,6 +53,7 @@ const readFirstKeys = (prefix) => readRange({ ...encodeRange(toPrefixRange(prefi
 /** @param {Uint8Array} prefix */
 export async function confirmPrefixDeletion(prefix) {
   const { versions, count, revision } = await readFirstKeys(prefix);
+  if (count === 0) throw new Error("no key starts with this prefix, so there is nothing to delete");
   const registry = hasPrefix(KUBERNETES_PREFIX, prefix)
     ? (await readFirstKeys(KUBERNETES_PREFIX)).versions
     : [];

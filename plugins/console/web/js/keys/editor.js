@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Creates or edits a key. A save fails if the key has changed since the editor read it.
+import { isTransient } from "../api/http.js";
 import { putKey, readKey } from "../api/keys.js";
 import { mayChange, mayCreateUnder, toKeyRange } from "../api/session.js";
 import { isKubernetesKey } from "../decode/value.js";
@@ -25,6 +26,8 @@ class Editor {
   #feedback = h("div", { class: "stack", tabindex: -1 });
   #isDone = false;
   #submit = h("button", { class: "button primary" });
+  /** @type {{key: Uint8Array, value: Uint8Array}[]} The writes whose responses were lost. */
+  #unconfirmed = [];
   #base;
   #readKey;
   #input;
@@ -89,7 +92,7 @@ class Editor {
       if (key.length === 0) throw new Error("the key must not be empty");
       if (isKubernetesKey(key)) throw new Error(PREFIX_REFUSAL);
       if ((await describeVersion({ key, value })).isKubernetes) throw new Error(KUBERNETES_REFUSAL);
-      if (await putKey(key, value, expected)) {
+      if (await this.#write(key, value, expected)) {
         showToast(this.#base ? "Saved" : "Created");
         return this.#finish(key);
       }
@@ -100,6 +103,27 @@ class Editor {
       this.#submit.disabled = false;
     }
     this.#feedback.focus();
+  }
+
+  /**
+   * Returns false if another client has changed the key. A value that this editor has written is no conflict.
+   * @param {Uint8Array} key
+   * @param {Uint8Array} value
+   * @param {Version | null} expected
+   * @returns {Promise<boolean>}
+   */
+  async #write(key, value, expected) {
+    try {
+      if (await putKey(key, value, expected)) return true;
+    } catch (error) {
+      if (isTransient(error)) this.#unconfirmed.push({ key, value });
+      throw error;
+    }
+    const { version } = await readKey(key);
+    if (!version) return false;
+    const isOwn = this.#unconfirmed.some((each) => areEqual(each.key, key) && areEqual(each.value, version.value));
+    if (areEqual(version.value, value)) return isOwn || this.#base !== null;
+    return isOwn && this.#write(key, value, version);
   }
 
   /** @param {Uint8Array} key */

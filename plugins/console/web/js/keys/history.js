@@ -6,7 +6,7 @@ import { putKey, readKey } from "../api/keys.js";
 import { mayChange, toKeyRange } from "../api/session.js";
 import { RevisionTimes } from "../api/times.js";
 import { isKubernetesKey } from "../decode/value.js";
-import { EMPTY } from "../lib/bytes.js";
+import { areEqual, EMPTY } from "../lib/bytes.js";
 import { formatBytes } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
 import { createSignalSequence } from "../lib/tasks.js";
@@ -260,6 +260,9 @@ export class HistoryView {
         // The transaction cannot notice that a missing key was written and deleted again, but the live list does.
         if (this.#versions.at(0) === latest && (await putKey(this.#key, version.value, current)))
           return `Restored revision ${version.modRevision}`;
+        // The response to an earlier attempt may have been lost.
+        const stored = (await readKey(this.#key)).version;
+        if (stored && areEqual(stored.value, version.value)) return "The key already has this value";
         throw new Error(
           "the key has changed since this dialog opened, so nothing was written. Review its history again",
         );

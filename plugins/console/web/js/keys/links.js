@@ -4,6 +4,7 @@ import { listAncestors } from "../lib/bytes.js";
 import { formatRoute } from "../lib/route.js";
 import { h, renderName } from "../ui/dom.js";
 import { renderIcon } from "../ui/icons.js";
+import { renderClosedBadge } from "./closed.js";
 
 const CRUMBS_MAX = 16;
 
@@ -27,13 +28,16 @@ export const renderSuffix = (key, prefixLength, marked) =>
  * @param {number} prefixLength
  * @param {{href?: string, marked?: RegExp}} options
  */
-export const renderEntryLink = (entry, prefixLength = 0, { href = formatEntryRoute(entry), marked } = {}) =>
-  h(
+export function renderEntryLink(entry, prefixLength = 0, { href = formatEntryRoute(entry), marked } = {}) {
+  const link = h(
     "a",
     { class: "entry", href },
     renderIcon(entry.isPrefix ? "folder" : "file"),
     renderSuffix(entry.key, prefixLength, marked),
   );
+  const badge = renderClosedBadge(entry.key);
+  return badge ? h("span", { class: "row" }, link, badge) : link;
+}
 
 /**
  * Renders a key or a prefix in which each ancestor is a link.

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The view of a prefix: its contents, live changes, deleted keys and rewind. The empty prefix is the overview of the store.
+import { findClosedPrefix, isClosedRange, listClosedPrefixes } from "../api/closed.js";
 import { Code, hasCode } from "../api/http.js";
 import { scanKeys } from "../api/keys.js";
 import { findServingMember, listMembers, monitor, summarizeHealth } from "../api/monitor.js";
-import { mayChange, mayCreateUnder, session, toPrefixRange } from "../api/session.js";
+import { cutToPermissions, mayChange, mayCreateUnder, session, toPrefixRange } from "../api/session.js";
 import { isKubernetesKey } from "../decode/value.js";
 import { concatBytes, EMPTY, listAncestors } from "../lib/bytes.js";
 import { formatBytes, formatCount, formatPercent, formatPlural } from "../lib/format.js";
@@ -16,6 +17,7 @@ import { navigate } from "../ui/navigation.js";
 import { describeError, loadInto, renderEmpty, renderError, renderNotice } from "../ui/states.js";
 import { renderBar, renderButton, renderStats, renderTable, renderTabs } from "../ui/widgets.js";
 import { showChanges } from "./changes.js";
+import { renderClosedList } from "./closed.js";
 import { showDeleted } from "./deleted.js";
 import { confirmPrefixDeletion } from "./deletion.js";
 import { listExpanded } from "./levels.js";
@@ -130,9 +132,10 @@ function renderDenial(error) {
  * @param {HTMLElement} overview
  * @param {Uint8Array} prefix
  * @param {Route} route
+ * @param {(isEmpty: boolean) => void} onListed
  * @param {AbortSignal} signal
  */
-function showContents(container, overview, prefix, route, signal) {
+function showContents(container, overview, prefix, route, onListed, signal) {
   const name = route.getBytes("name");
   const start = /^[\w+/]*={0,2}$/.test(route.getText("start")) ? route.getText("start") : "";
   const isTop = prefix.length === 0 && !name && !start;
@@ -164,6 +167,7 @@ function showContents(container, overview, prefix, route, signal) {
       ? listExpanded(prefix, request, signal)
       : scanKeys("list", concatBytes([prefix, name ?? EMPTY]), request, signal));
     if (isTop) top = listing;
+    onListed(listing.entries.length === 0 && !listing.next && !name && !start);
     showOverview();
     if (listing.next || start) filterBar.hidden = false;
     const pager = [
@@ -183,19 +187,47 @@ function showContents(container, overview, prefix, route, signal) {
 }
 
 /**
+ * Shows the live changes or the deleted keys, as far as the caller can watch the prefix.
+ * @param {HTMLElement} container
+ * @param {Uint8Array} prefix
+ * @param {string} tab
+ * @param {ReturnType<typeof createLiveIndicator>} live
+ * @param {AbortSignal} signal
+ */
+function showFeed(container, prefix, tab, live, signal) {
+  const ranges = cutToPermissions(toPrefixRange(prefix), "READ");
+  const closed = ranges.filter(isClosedRange).flatMap(listClosedPrefixes);
+  container.append(renderClosedList("This view leaves out the closed prefixes:", closed) || "");
+  live.element.hidden = ranges.every(isClosedRange);
+  if (ranges.length === 0)
+    container.append(renderEmpty("lock", "No permission", "Your roles allow reading no key with this prefix."));
+  if (live.element.hidden) return;
+  if (tab === "changes") showChanges(container, ranges, live, signal);
+  else showDeleted(container, prefix, ranges, live, signal);
+}
+
+/**
  * @param {HTMLElement} container
  * @param {Uint8Array} prefix
  * @param {Route} route
  * @param {AbortSignal} signal
  */
 export function showPrefix(container, prefix, route, signal) {
-  const tab = TABS.has(route.getText("tab")) ? route.getText("tab") : "";
+  // A closed prefix still lists its keys, but refuses the other views.
+  const tabs = new Map([...TABS].slice(0, findClosedPrefix(prefix) ? 1 : TABS.size));
+  const tab = tabs.has(route.getText("tab")) ? route.getText("tab") : "";
   const overview = h("div");
   const remove = () =>
     confirmPrefixDeletion(prefix).catch((error) =>
       setChildren(overview, renderNotice("bad", describeError(error))),
     );
-  const mayDelete = prefix.length > 0 && mayChange(toPrefixRange(prefix));
+  const actions = h("div", { class: "row" });
+  const showActions = (isEmpty = false) => {
+    const mayDelete = prefix.length > 0 && !isEmpty && mayChange(toPrefixRange(prefix));
+    updateChildren(actions, renderCreateLink(prefix), mayDelete && renderButton("Delete all", remove, { kind: "danger", icon: "trash" }));
+  };
+  showActions();
+  if (tab) monitor.addEventListener("revision", () => showActions(), { signal });
   const live = tab === "changes" || tab === "deleted" ? createLiveIndicator() : null;
   setChildren(
     container,
@@ -203,17 +235,12 @@ export function showPrefix(container, prefix, route, signal) {
       "header",
       { class: "detail-header" },
       h("h2", {}, prefix.length > 0 ? renderPath(prefix) : "All keys"),
-      h(
-        "div",
-        { class: "row" },
-        renderCreateLink(prefix),
-        mayDelete && renderButton("Delete all", remove, { kind: "danger", icon: "trash" }),
-      ),
+      actions,
     ),
     overview,
     renderTabs(
       "Views of the prefix",
-      [...TABS].map(([name, label]) => [
+      [...tabs].map(([name, label]) => [
         label,
         formatRoute("keys", { prefix, tab: name || undefined }),
         name === tab,
@@ -221,7 +248,7 @@ export function showPrefix(container, prefix, route, signal) {
       live?.element,
     ),
   );
-  if (live) (tab === "changes" ? showChanges : showDeleted)(container, prefix, live, signal);
+  if (live) showFeed(container, prefix, tab, live, signal);
   else if (tab === "rewind") showRewind(container, prefix, route, signal);
-  else showContents(container, overview, prefix, route, signal);
+  else showContents(container, overview, prefix, route, showActions, signal);
 }

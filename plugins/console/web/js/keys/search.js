@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Searches keys and values on the server. The results hold no values, so they cannot show a secret.
+import { closedChanges } from "../api/closed.js";
 import { scanKeys } from "../api/keys.js";
 import { session } from "../api/session.js";
 import { EMPTY, encodeUtf8, fromBase64, hasPrefix, toBase64 } from "../lib/bytes.js";
 import { formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
 import { decodeText, escapeName, parseEscapes } from "../lib/text.js";
+import { createAgeNote } from "../ui/age.js";
 import { h, renderName, setChildren, updateChildren } from "../ui/dom.js";
 import { renderIcon } from "../ui/icons.js";
 import { navigate } from "../ui/navigation.js";
@@ -94,6 +96,17 @@ export function createSearchForm(signal) {
 }
 
 /**
+ * Returns the text in lower case and in upper case, as far as the server takes these for different texts.
+ * @param {Uint8Array} text
+ */
+function listOtherCases(text) {
+  const typed = decodeText(text);
+  /** @param {string} each */
+  const foldAscii = (each) => each.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+  return [typed.toLowerCase(), typed.toUpperCase()].filter((other) => foldAscii(other) !== foldAscii(typed));
+}
+
+/**
  * @param {Uint8Array} text
  * @param {Uint8Array} prefix
  * @param {Route} route
@@ -114,7 +127,8 @@ function renderScope(text, prefix, route) {
   return h(
     "p",
     { class: "muted" },
-    `${label} that contain this text, ignoring case. `,
+    `${label} that contain this text, ignoring the case of A to Z. `,
+    listOtherCases(text).map((find) => [h("a", { href: formatRoute("keys", { ...parameters, find }) }, "Search for ", renderName(find)), ". "]),
     prefix.length > 0 && ["Only keys under ", renderName(prefix), " are searched. ", everywhere, ". "],
     name !== "keys" &&
       !parameters.secrets && ["Values under secret prefixes are skipped. ", includeSecrets, "."],
@@ -186,10 +200,10 @@ export function showSearch(container, text, route, signal) {
   const results = h("div", { class: "card" });
   /** @type {Entry[]} */
   const entries = [];
-  let [examined, start] = [0, ""];
+  let [examined, start, isRunning] = [0, "", false];
+  const age = createAgeNote("Search again", signal);
 
-  /** @param {boolean} isRunning */
-  function render(isRunning) {
+  function render() {
     const rows = entries.map((entry) => renderMatch(entry, marked));
     const state = isRunning ? "Searching…" : start ? "More keys remain." : "The search is complete.";
     const none = isRunning
@@ -220,18 +234,21 @@ export function showSearch(container, text, route, signal) {
     const [resultsMax, examinedMax] = [entries.length + ROUND_RESULTS, examined + ROUND_KEYS];
     try {
       do {
-        render(true);
+        isRunning = true;
+        render();
         const listing = await scanKeys(
           "find",
           prefix,
           { ...request, limit: resultsMax - entries.length, start },
           signal,
         );
+        if (!start) age.setRevision(listing.revision);
         entries.push(...listing.entries);
         examined += listing.examined;
         start = listing.next;
       } while (start && entries.length < resultsMax && examined < examinedMax);
-      render(false);
+      isRunning = false;
+      render();
     } catch (error) {
       setChildren(results, renderError(error, runRound));
     }
@@ -241,7 +258,9 @@ export function showSearch(container, text, route, signal) {
   setChildren(
     container,
     h("header", { class: "detail-header" }, h("div", {}, title, renderScope(text, prefix, route))),
+    age.element,
     results,
   );
+  closedChanges.addEventListener("change", () => isRunning || render(), { signal });
   void runRound();
 }

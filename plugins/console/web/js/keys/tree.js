@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The tree of prefixes. Each open level holds one page of entries, so a level with millions of keys costs no more than
 // a small one.
-import { describeState, findClosedPrefix } from "../api/closed.js";
+import { findClosedPrefix } from "../api/closed.js";
 import { Code, hasCode } from "../api/http.js";
 import { scanKeys } from "../api/keys.js";
 import { monitor } from "../api/monitor.js";
@@ -11,7 +11,7 @@ import { mapConcurrently } from "../lib/tasks.js";
 import { h, updateChildren } from "../ui/dom.js";
 import { renderIcon } from "../ui/icons.js";
 import { navigate } from "../ui/navigation.js";
-import { renderBadge } from "../ui/widgets.js";
+import { renderClosedBadge } from "./closed.js";
 import { formatEntryRoute, renderSuffix } from "./links.js";
 
 /** @import { Entry, Listing } from "../api/keys.js" */
@@ -48,7 +48,6 @@ export class KeyTree {
     monitor.refreshOnRevision(signal, async () => {
       await mapConcurrently([...this.#levels.values()], (level) => this.#load(level));
     });
-    monitor.addEventListener("report", () => this.#render(), { signal });
     this.#render();
   }
 
@@ -153,6 +152,7 @@ export class KeyTree {
       return child ? [row, ...this.#listRows(child, depth + 1)] : [row];
     });
     return [
+      ...(error ? [createNote("Out of date. Retry", () => turnTo(starts))] : []),
       ...(starts.length > 1
         ? [
             createNote(`${starts.length > 2 ? "Previous" : "First"} ${PAGE_ENTRIES}`, () =>
@@ -178,10 +178,6 @@ export class KeyTree {
    */
   #renderRow(row, index) {
     const { entry, level } = row;
-    const closed =
-      entry?.isPrefix &&
-      !findClosedPrefix(monitor.report, level.prefix) &&
-      findClosedPrefix(monitor.report, entry.key);
     const element = h(
       "div",
       {
@@ -196,7 +192,7 @@ export class KeyTree {
       entry
         ? [renderIcon(entry.isPrefix ? "folder" : "file"), renderSuffix(entry.key, level.prefix.length)]
         : row.note,
-      closed && renderBadge(describeState(closed), "warn"),
+      entry && !findClosedPrefix(level.prefix) && renderClosedBadge(entry.key),
       entry?.isPrefix &&
         entry.count > 0 &&
         h("span", { class: "count" }, (entry.count < 1e5 ? formatCount : formatCompact)(entry.count)),

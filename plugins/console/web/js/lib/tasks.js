@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Helpers for background work that ends with its view.
 
+/** A step that has waited for the end of an outage was slow, but not expensive. */
+const REST_MS_MAX = 30_000;
+
 /**
  * Resolves after the delay, or as soon as the signal aborts.
  * @param {number} delayMs
@@ -20,15 +23,32 @@ export function sleep(delayMs, signal) {
 }
 
 /**
- * Runs a step now and then at intervals, until the signal aborts. A hidden tab sends no requests.
+ * Resolves when the tab is visible, or as soon as the signal aborts.
+ * @param {AbortSignal} signal
+ */
+async function waitUntilVisible(signal) {
+  if (!document.hidden) return;
+  const shown = new AbortController();
+  const either = AbortSignal.any([signal, shown.signal]);
+  document.addEventListener("visibilitychange", () => shown.abort(), { signal: either });
+  if (!either.aborted) await new Promise((resolve) => either.addEventListener("abort", resolve));
+}
+
+/**
+ * Runs a step now and then at intervals, until the signal aborts. A hidden tab sends no requests, and catches up as soon as
+ * it is shown.
  * @param {number} intervalMs
  * @param {AbortSignal} signal
  * @param {() => Promise<void>} step It must handle its own errors.
+ * @param {number} restFactor The pause is at least this many times as long as the step, which bounds the load of a scan.
  */
-export async function repeat(intervalMs, signal, step) {
-  for (let isFirst = true; !signal.aborted; isFirst = false) {
-    if (isFirst || !document.hidden) await step();
-    await sleep(intervalMs, signal);
+export async function repeat(intervalMs, signal, step, restFactor = 0) {
+  while (!signal.aborted) {
+    const startMs = performance.now();
+    await step();
+    const restMs = Math.min(restFactor * (performance.now() - startMs), REST_MS_MAX);
+    await sleep(Math.max(intervalMs, restMs), signal);
+    await waitUntilVisible(signal);
   }
 }
 

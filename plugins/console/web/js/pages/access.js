@@ -4,10 +4,9 @@ import { accessChanges, readAuth } from "../access/change.js";
 import { renderPermissions } from "../access/permissions.js";
 import { addRole, loadRoleRow } from "../access/roles.js";
 import { addUser, loadUserRow, renderRoles } from "../access/users.js";
-import { monitor } from "../api/monitor.js";
 import { mayAdminister, session } from "../api/session.js";
 import { formatRoute } from "../lib/route.js";
-import { createSignalSequence, mapConcurrently } from "../lib/tasks.js";
+import { createSignalSequence, mapConcurrently, repeat } from "../lib/tasks.js";
 import { h, renderName, setChildren, updateChildren } from "../ui/dom.js";
 import { replaceUrl } from "../ui/navigation.js";
 import { loadInto, renderEmpty, renderNotice } from "../ui/states.js";
@@ -27,6 +26,7 @@ import {
 /** @typedef {{filter?: string, users?: string, roles?: string}} View The filter, and the page of each table. */
 
 const PAGE_NAMES = 25;
+const REFRESH_INTERVAL_MS = 5000;
 const TABLES = {
   users: { title: "Users", headings: ["User", "Roles"], action: "Add user", add: addUser },
   roles: { title: "Roles", headings: ["Role", "Permissions"], action: "Add role", add: addRole },
@@ -111,12 +111,12 @@ export function showAccess(container, route, signal) {
     const loadSignal = nextSignal();
     filter.hidden = !session.identity.is_admin;
     updateChildren(caller, renderCaller());
-    void loadInto(directories, loadSignal, () => renderDirectories(view, loadSignal));
+    return loadInto(directories, loadSignal, () => renderDirectories(view, loadSignal));
   };
   filter.addEventListener("input", () => {
     view = { filter: filter.value || undefined };
     replaceUrl(formatRoute("access", view));
-    refresh();
+    void refresh();
   });
   setChildren(
     container,
@@ -126,6 +126,5 @@ export function showAccess(container, route, signal) {
     directories,
   );
   accessChanges.addEventListener("change", refresh, { signal });
-  monitor.addEventListener("identity", refresh, { signal });
-  refresh();
+  void repeat(REFRESH_INTERVAL_MS, signal, refresh);
 }

@@ -104,9 +104,8 @@ function showOverview(container, signal) {
 function showMember(container, id, signal) {
   const live = h("div", { class: "stack" });
   const { render, pluginCard } = createMemberView(id);
-  pluginCard.hidden = true;
   setChildren(container, live, pluginCard);
-  followReport(live, signal, render);
+  followReport(live, signal, render, pluginCard);
 }
 
 /**

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The Keys page: a search form, the tree, and the view that the URL selects.
-import { findClosedPrefix } from "../api/closed.js";
+import { closedChanges, describeRules, findClosedPrefix, listClosedPrefixes } from "../api/closed.js";
 import { monitor } from "../api/monitor.js";
+import { toPrefixRange } from "../api/session.js";
 import { renderClosedNotice } from "../keys/closed.js";
 import { showCreator, showEditor } from "../keys/editor.js";
 import { showKey } from "../keys/key.js";
@@ -13,9 +14,31 @@ import { EMPTY } from "../lib/bytes.js";
 import { formatRoute } from "../lib/route.js";
 import { createSignalSequence } from "../lib/tasks.js";
 import { h, setChildren, updateChildren } from "../ui/dom.js";
-import { reloadView } from "../ui/navigation.js";
+import { isIdle, reloadView } from "../ui/navigation.js";
 
 /** @import { Route } from "../lib/route.js" */
+
+/**
+ * Keeps the notice current, and reloads the view when a close or a reopening changes what it can read.
+ * @param {HTMLElement} notice
+ * @param {Uint8Array} selected
+ * @param {string} tab
+ * @param {AbortSignal} signal
+ */
+function followClosedPrefixes(notice, selected, tab, signal) {
+  const describe = () =>
+    tab === "changes" || tab === "deleted"
+      ? describeRules(listClosedPrefixes(toPrefixRange(selected)))
+      : Boolean(findClosedPrefix(selected));
+  const shown = describe();
+  const update = () => {
+    updateChildren(notice, renderClosedNotice(selected));
+    if (describe() !== shown && isIdle()) reloadView();
+  };
+  closedChanges.addEventListener("change", update, { signal });
+  monitor.addEventListener("poll", update, { signal });
+  update();
+}
 
 /**
  * @param {HTMLElement} container
@@ -43,7 +66,7 @@ export function showKeys(container, firstRoute, pageSignal) {
     const view = h("div", { class: "stack" });
     if (pane.contains(document.activeElement)) pane.focus({ preventScroll: true });
     const selected = key?.length ? key : prefix;
-    const notice = h("div", { class: "closed-notice" }, renderClosedNotice(selected));
+    const notice = h("div", { class: "closed-notice" });
     pane.replaceChildren(notice, view);
     pane.scrollTop = 0;
     // In a narrow window the whole page scrolls, and the tree gives way to a key, a search or a form.
@@ -52,14 +75,8 @@ export function showKeys(container, firstRoute, pageSignal) {
     container.classList.toggle("has-task", Boolean(text?.length) || tab === "new");
     search.showRoute(route);
     tree.select(selected, !key?.length);
-    // Reading a key would be refused, and `doctor` would then name this user among the prefix's clients.
-    const isWithheld = Boolean(key?.length && findClosedPrefix(monitor.report, key));
-    const followRule = () => {
-      if (isWithheld && !findClosedPrefix(monitor.report, selected)) return reloadView();
-      updateChildren(notice, renderClosedNotice(selected));
-    };
-    monitor.addEventListener("report", followRule, { signal });
-    if (isWithheld)
+    followClosedPrefixes(notice, selected, tab, signal);
+    if (findClosedPrefix(selected) && (key?.length || tab === "new"))
       return setChildren(view, h("header", { class: "detail-header" }, h("h2", {}, renderPath(selected))));
     if (text?.length) showSearch(view, text, route, signal);
     else if (key?.length && tab === "edit") void showEditor(view, key, signal);

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The Leases page, and the view of one lease.
-import { write } from "../api/http.js";
+import { findClosedPrefix } from "../api/closed.js";
+import { Code, hasCode, write } from "../api/http.js";
 import { readKey } from "../api/keys.js";
 import { mayChange, session, toKeyRange } from "../api/session.js";
+import { renderClosedList } from "../keys/closed.js";
 import { PREVIEWED_KEYS, renderPreview } from "../keys/deletion.js";
 import { describeVersion } from "../keys/describe.js";
 import { renderEntryLink } from "../keys/links.js";
@@ -52,8 +54,13 @@ async function confirmRevocation(id, keys) {
           throw new Error("this lease holds Kubernetes objects, which only the API server may delete");
         }
       }
-      await write("lease/revoke", { ID: id });
-      return "Lease revoked";
+      try {
+        await write("lease/revoke", { ID: id });
+        return "Lease revoked";
+      } catch (error) {
+        if (hasCode(error, Code.NOT_FOUND)) return "The lease has already ended";
+        throw error;
+      }
     },
   });
   if (isRevoked) navigate(formatRoute("leases"));
@@ -89,6 +96,7 @@ async function renderLease(route, signal) {
     "div",
     { class: "stack" },
     renderPageHeader(title, "The lease deletes its keys when it expires.", revoke),
+    renderClosedList("The lease cannot be revoked, because it has keys in closed prefixes:", keys?.flatMap((key) => findClosedPrefix(key) ?? []) ?? []),
     renderStats([
       ["Remaining", formatDuration(lease.remainingSeconds)],
       ["Granted", formatDuration(lease.grantedSeconds)],

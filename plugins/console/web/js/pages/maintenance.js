@@ -26,6 +26,7 @@ function getRevisions() {
  */
 async function confirmCompaction(kept, feedback) {
   await monitor.pollCluster();
+  if (!monitor.report) return;
   const { current, oldest } = getRevisions();
   const revision = current - kept;
   const reason = `There is nothing to compact: the history has only ${formatPlural(current - oldest, "earlier revision")}.`;
@@ -148,7 +149,6 @@ export function showMaintenance(container, _route, signal) {
     const { current, oldest } = getRevisions();
     const member = findServingMember();
     const [size, used] = [Number(member?.status?.dbSize ?? 0), Number(member?.status?.dbSizeInUse ?? 0)];
-    tasks.hidden = false;
     updateChildren(
       history,
       renderFacts([
@@ -165,5 +165,5 @@ export function showMaintenance(container, _route, signal) {
       ]),
     );
     return renderBackups(signal);
-  });
+  }, tasks);
 }

@@ -7,7 +7,7 @@ import { createSignalSequence, repeat } from "../lib/tasks.js";
 import { escapeName } from "../lib/text.js";
 import { confirmReload, confirmReset, confirmSet } from "../settings/dialogs.js";
 import { renderMemberName, renderValues } from "../settings/values.js";
-import { h, renderName, renderText, setChildren } from "../ui/dom.js";
+import { h, renderMessage, renderName, setChildren } from "../ui/dom.js";
 import { loadInto, renderNotice } from "../ui/states.js";
 import {
   ACTIONS,
@@ -39,8 +39,8 @@ function renderProblems(config) {
   /** @param {string} text */
   const title = (text) => h("strong", {}, "Member ", renderMemberName(config), text);
   return [
-    error && renderNotice("warn", title(" sent no settings: "), renderText(error)),
-    reload_error && renderNotice("warn", title(" could not reload its file: "), renderText(reload_error)),
+    error && renderNotice("warn", title(" sent no settings: "), renderMessage(error)),
+    reload_error && renderNotice("warn", title(" could not reload its file: "), renderMessage(reload_error)),
     ignores_cluster_settings &&
       renderNotice(
         "warn",
@@ -60,7 +60,7 @@ function renderReloadResult({ applied = [], warnings = [], pending_restart = [] 
   })
     .filter(([, names]) => names.length > 0)
     .map(([label, names]) => h("p", {}, `${label}: `, renderNames(names)));
-  lines.push(...warnings.map((warning) => h("p", {}, renderText(warning))));
+  lines.push(...warnings.map((warning) => h("p", {}, renderMessage(warning))));
   const title = h("strong", {}, "The file was reloaded. ");
   return renderNotice(
     warnings.length > 0 ? "warn" : "good",
@@ -90,7 +90,7 @@ function renderSettings({ settings = [], members = [] }, refresh) {
         h("strong", {}, renderName(setting.name)),
         setting.members_differ && renderBadge("Members differ", "warn"),
       ),
-      h("p", { class: "muted description" }, renderText(setting.description ?? "")),
+      h("p", { class: "muted description" }, renderMessage(setting.description ?? "")),
     ],
     renderValues(setting, members),
     ...(mayAdminister() ? [renderActions(setting)] : []),

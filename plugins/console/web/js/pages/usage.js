@@ -5,8 +5,9 @@ import { session } from "../api/session.js";
 import { listExpanded } from "../keys/levels.js";
 import { formatEntryRoute, renderEntryLink, renderPath } from "../keys/links.js";
 import { EMPTY, toLatin1 } from "../lib/bytes.js";
-import { formatBytes, formatCount, formatPercent, formatPlural } from "../lib/format.js";
+import { formatBytes, formatClock, formatCount, formatPercent, formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
+import { createSignalSequence, repeat } from "../lib/tasks.js";
 import { h, setChildren, updateChildren } from "../ui/dom.js";
 import { loadInto, renderEmpty } from "../ui/states.js";
 import {
@@ -37,6 +38,9 @@ const SHOWN_ENTRIES = 50;
 const PAGE_ENTRIES = 1000;
 /** The page reads this many entries of a level, and more when the user continues. */
 const ROUND_ENTRIES = 50_000;
+const REFRESH_INTERVAL_MS = 3000;
+/** Measuring can be expensive, so the page rests ten times as long as it took. */
+const REST_FACTOR = 10;
 
 /** @param {Entry} entry */
 const sumBytes = ({ size, historySize }) => size + historySize;
@@ -161,13 +165,20 @@ export function showUsage(container, route, signal) {
   const showClosed = () => updateChildren(closed, renderClosedPrefixes(prefix));
   const showTotals = () => shown && updateChildren(stats, renderTotals(prefix, shown));
 
+  const age = h("span", { class: "muted" });
+  const nextSignal = createSignalSequence(signal);
+  // A measurement that the user has continued is too large to repeat unasked.
+  let isContinued = false;
+
   /** @type {(earlier: Totals) => Promise<void>} */
   const measure = (earlier) => {
-    table.replaceChildren();
-    void showQuotas(quotas, prefix, signal);
-    return loadInto(table, signal, async () => {
+    const loadSignal = nextSignal();
+    isContinued = earlier.entries > 0;
+    return loadInto(table, loadSignal, async () => {
       const totals = { ...earlier };
-      await measureRound(prefix, totals, signal);
+      const startMs = Date.now();
+      await measureRound(prefix, totals, loadSignal);
+      if (!isContinued) age.textContent = `As of ${formatClock(startMs)}`;
       shown = totals;
       showTotals();
       const summary = `These are the largest of ${totals.next ? "the first " : ""}${formatPlural(totals.entries, "name")}.`;
@@ -175,10 +186,15 @@ export function showUsage(container, route, signal) {
         "footer",
         {},
         h("span", { class: "muted" }, summary),
-        totals.next && renderButton("Continue", () => measure(totals)),
+        totals.next && renderButton("Continue", () => measureNow(totals)),
       );
       return [renderLargest(prefix, totals), totals.entries > SHOWN_ENTRIES && footer];
     });
+  };
+  /** @param {Totals} earlier */
+  const measureNow = (earlier) => {
+    table.replaceChildren();
+    return Promise.all([measure(earlier), showQuotas(quotas, prefix, signal)]);
   };
   const title =
     prefix.length > 0
@@ -190,7 +206,8 @@ export function showUsage(container, route, signal) {
     renderPageHeader(
       "Usage",
       "The prefixes that hold the most data, including the history that a compaction removes. Open one to see its parts.",
-      renderButton("Refresh", () => measure(createTotals())),
+      age,
+      renderButton("Refresh", () => measureNow(createTotals())),
     ),
     stats,
     closed,
@@ -200,5 +217,6 @@ export function showUsage(container, route, signal) {
   monitor.addEventListener("report", showTotals, { signal });
   monitor.addEventListener("report", showClosed, { signal });
   showClosed();
-  void measure(createTotals());
+  void repeat(REFRESH_INTERVAL_MS, signal, () => showQuotas(quotas, prefix, signal), REST_FACTOR);
+  void repeat(REFRESH_INTERVAL_MS, signal, async () => void (isContinued || (await measure(createTotals()))), REST_FACTOR);
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Compares a prefix with its earlier state, and writes the differences back with guarded transactions.
-import { Code, hasCode, write } from "../api/http.js";
+import { cutToOpenRanges, findClosedPrefix, listClosedPrefixes, loadClosedPrefixes } from "../api/closed.js";
+import { ApiError, Code, hasCode, isTransient, write } from "../api/http.js";
 import { deleteKey, encodeRange, localWrites, readKey, readRange } from "../api/keys.js";
 import { toPrefixRange } from "../api/session.js";
 import { readLease } from "../leases/lease.js";
@@ -9,8 +10,10 @@ import { mapConcurrently } from "../lib/tasks.js";
 import { DeletionWatch } from "./deletions.js";
 import { chooseAction, isSame } from "./rules.js";
 
+/** @import { Rule } from "../api/closed.js" */
 /** @import { Version } from "../api/keys.js" */
 /** @import { TxnResponse } from "../api/messages.js" */
+/** @import { KeyRange } from "../api/session.js" */
 /** @typedef {{key: Uint8Array, earlier?: Version, current?: Version}} Step A missing version means an absent key. */
 /**
  * @typedef {object} Plan
@@ -18,8 +21,18 @@ import { chooseAction, isSame } from "./rules.js";
  * @property {Step[]} expired The skipped keys whose earlier lease has ended.
  * @property {Step[]} leased The skipped keys that have a lease now.
  * @property {DeletionWatch | null} deletions It is null if the plan creates no key.
+ * @property {Rule[]} closed The closed prefixes that the plan leaves out.
+ * @property {bigint} revision The revision at which the current keys were read.
  */
-/** @typedef {{previousRevision: bigint, conflicts: Step[], expired: Step[], leased: Step[], vanished: Step[]}} Outcome */
+/**
+ * @typedef {object} Outcome
+ * @property {bigint} previousRevision
+ * @property {Step[]} conflicts
+ * @property {Step[]} expired
+ * @property {Step[]} leased
+ * @property {Step[]} closed The skipped keys whose prefix was closed after the preview.
+ * @property {Step[]} vanished
+ */
 
 const PAGE_KEYS = 200;
 const KEYS_MAX = 10_000;
@@ -31,25 +44,46 @@ const BATCH_BYTES = 256 << 10;
 export class TooLargeError extends Error {}
 
 /**
- * @param {Uint8Array} prefix
+ * Reads the first keys of a range. It requests fewer if the response would exceed a limit of the server.
+ * @param {object} request
+ * @param {AbortSignal} signal
+ */
+async function readPage(request, signal) {
+  for (let limit = PAGE_KEYS; ; limit >>= 1) {
+    try {
+      return await readRange({ ...request, limit }, signal);
+    } catch (error) {
+      if (limit === 1 || !hasCode(error, Code.RESOURCE_EXHAUSTED)) throw error;
+    }
+  }
+}
+
+/**
+ * @param {KeyRange[]} ranges
  * @param {bigint} revision 0 reads the current state.
  * @param {AbortSignal} signal
  */
-async function readPrefix(prefix, revision, signal) {
+async function readRanges(ranges, revision, signal) {
   /** @type {Map<string, Version>} */
   const versions = new Map();
-  const range = toPrefixRange(prefix);
-  for (let start = range.start, bytes = 0; ;) {
-    const request = { ...encodeRange({ ...range, start }), revision, limit: PAGE_KEYS };
-    const page = await readRange(request, signal);
-    revision ||= page.revision;
-    bytes += page.versions.reduce((sum, { value }) => sum + value.length, 0);
-    if (page.count > KEYS_MAX || bytes > BYTES_MAX) throw new TooLargeError();
-    for (const version of page.versions) versions.set(toLatin1(version.key), version);
-    if (page.count <= page.versions.length) return { versions, revision };
-    start = concatBytes([page.versions[page.versions.length - 1].key, Uint8Array.of(0)]);
+  let bytes = 0;
+  for (const range of ranges) {
+    for (let { start } = range; ;) {
+      const page = await readPage({ ...encodeRange({ ...range, start }), revision }, signal);
+      revision ||= page.revision;
+      bytes += page.versions.reduce((sum, { value }) => sum + value.length, 0);
+      if (versions.size + page.count > KEYS_MAX || bytes > BYTES_MAX) throw new TooLargeError();
+      for (const version of page.versions) versions.set(toLatin1(version.key), version);
+      if (page.count <= page.versions.length) break;
+      start = concatBytes([page.versions[page.versions.length - 1].key, Uint8Array.of(0)]);
+    }
   }
+  return { versions, revision };
 }
+
+/** @param {Uint8Array} prefix */
+export const readRevision = async (prefix) =>
+  (await readRange({ ...encodeRange(toPrefixRange(prefix)), count_only: true })).revision;
 
 /**
  * @param {Uint8Array} prefix
@@ -59,9 +93,11 @@ async function readPrefix(prefix, revision, signal) {
  * @returns {Promise<Plan>}
  */
 export async function planRewind(prefix, revision, isMissingOnly, signal) {
+  await loadClosedPrefixes(signal);
+  const [ranges, closed] = [cutToOpenRanges(toPrefixRange(prefix)), listClosedPrefixes(toPrefixRange(prefix))];
   const [{ versions: earlier }, { versions: current, revision: previewRevision }] = [
-    await readPrefix(prefix, revision, signal),
-    await readPrefix(prefix, 0n, signal),
+    await readRanges(ranges, revision, signal),
+    await readRanges(ranges, 0n, signal),
   ];
   const steps = [...new Map([...earlier, ...current])]
     .sort(([left], [right]) => (left < right ? -1 : 1))
@@ -78,6 +114,8 @@ export async function planRewind(prefix, revision, isMissingOnly, signal) {
     expired: select("skip").filter((step) => !step.current?.lease),
     leased: select("skip").filter((step) => step.current?.lease),
     deletions: select("create").length > 0 ? new DeletionWatch(prefix, previewRevision, signal) : null,
+    closed,
+    revision: previewRevision,
   };
 }
 
@@ -90,10 +128,27 @@ const findDeletion = ({ key, current }, deletions) =>
   current ? 0n : (deletions?.findLastDeletion(key) ?? 0n);
 
 /**
+ * Returns why a step that the server has refused is skipped, or throws the refusal.
+ * @param {Step} step
+ * @param {ApiError} refusal
+ * @returns {Promise<"closed" | "expired">}
+ */
+async function explainRefusal({ key, earlier }, refusal) {
+  if (refusal.code === Code.NOT_FOUND) return "expired";
+  if (refusal.code !== Code.FAILED_PRECONDITION) throw refusal;
+  await loadClosedPrefixes();
+  if (findClosedPrefix(key)) return "closed";
+  // A lease whose keys are all closed accepts no other key, and cannot be renewed.
+  const keys = earlier?.lease ? (await readLease(earlier.lease)).keys : null;
+  if (keys?.length && keys.every(findClosedPrefix)) return "expired";
+  throw refusal;
+}
+
+/**
  * Writes nothing if one of the keys has changed, or one of the leases has ended, since the plan was made.
  * @param {Step[]} steps
  * @param {DeletionWatch | null} deletions
- * @returns {Promise<bigint | "changed" | "expired">} The revision of the write, or the reason why there was none.
+ * @returns {Promise<bigint | "changed" | ApiError>} The revision of the write, or the reason why there was none.
  */
 async function writeSteps(steps, deletions) {
   await deletions?.catchUp(0n);
@@ -113,8 +168,8 @@ async function writeSteps(steps, deletions) {
     const response = /** @type {TxnResponse} */ (await write("kv/txn", { compare, success }));
     return response.succeeded ? BigInt(response.header?.revision ?? 0) : "changed";
   } catch (error) {
-    if (hasCode(error, Code.NOT_FOUND)) return "expired";
-    throw error;
+    if (!(error instanceof ApiError) || isTransient(error) || error.code === Code.UNAUTHENTICATED) throw error;
+    return error;
   }
 }
 
@@ -148,7 +203,7 @@ function countNextBatch(steps) {
 }
 
 /**
- * Writes the first `count` steps. A batch that fails is halved, so that one conflict costs only a few transactions.
+ * Writes the first `count` steps. A batch that fails is halved, which finds the responsible keys, or gets below a limit.
  * @param {Step[]} pending
  * @param {number} count
  * @param {DeletionWatch | null} deletions
@@ -156,17 +211,19 @@ function countNextBatch(steps) {
  */
 async function applyBatch(pending, count, deletions, outcome) {
   const steps = pending.slice(0, count);
-  const result = await writeSteps(steps, deletions);
+  const open = steps.filter(({ key }) => !findClosedPrefix(key));
+  const result = open.length === count ? await writeSteps(steps, deletions) : "closed";
   if (typeof result === "bigint") {
     await takeBackLateCreations(steps, result, deletions, outcome);
-  } else if (count > 1) {
+  } else if (count > 1 && open.length > 0) {
     const half = count >> 1;
     await applyBatch(pending, half, deletions, outcome);
     await applyBatch(pending, count - half, deletions, outcome);
     return;
   }
   const [step] = pending;
-  if (result === "expired") outcome.expired.push(step);
+  if (result === "closed") outcome.closed.push(...steps);
+  if (result instanceof ApiError) outcome[await explainRefusal(step, result)].push(step);
   // A key that is already as planned was written by an attempt whose response was lost, or by another rewind.
   const isAsPlanned = async () => isSame(step.earlier, (await readKey(step.key)).version ?? undefined);
   if (result === "changed" && (findDeletion(step, deletions) || !(await isAsPlanned())))
@@ -176,15 +233,16 @@ async function applyBatch(pending, count, deletions, outcome) {
 
 /**
  * Removes each step from `pending` once it is done, so that a second call continues after an error.
+ * @param {Uint8Array} prefix
  * @param {Step[]} pending
  * @param {DeletionWatch | null} deletions
  * @param {Outcome} outcome
  * @param {() => void} onProgress
  */
-export async function applySteps(pending, deletions, outcome, onProgress) {
+export async function applySteps(prefix, pending, deletions, outcome, onProgress) {
   while (pending.length > 0) {
     // The guards admit only keys that are unchanged since the plan, so this revision has every value that is replaced.
-    outcome.previousRevision ||= (await readKey(pending[0].key)).revision;
+    outcome.previousRevision ||= await readRevision(prefix);
     await applyBatch(pending, countNextBatch(pending), deletions, outcome);
     localWrites.dispatchEvent(new Event("write"));
     onProgress();
@@ -197,8 +255,8 @@ export async function applySteps(pending, deletions, outcome, onProgress) {
  * @param {Step[]} steps
  * @param {Outcome} outcome
  */
-export async function findVanished(prefix, steps, { conflicts, expired }) {
+export async function findVanished(prefix, steps, { conflicts, expired, closed }) {
   const { versions } = await readRange({ ...encodeRange(toPrefixRange(prefix)), keys_only: true });
-  const present = new Set([...versions, ...conflicts, ...expired].map(({ key }) => toLatin1(key)));
+  const present = new Set([...versions, ...conflicts, ...expired, ...closed].map(({ key }) => toLatin1(key)));
   return steps.filter(({ key, earlier }) => earlier && !present.has(toLatin1(key)));
 }

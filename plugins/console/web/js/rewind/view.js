@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // The view that returns a prefix to an earlier time or revision, after a preview.
+import { cutToOpenRanges } from "../api/closed.js";
 import { Code, hasCode } from "../api/http.js";
 import { mayChange, toPrefixRange } from "../api/session.js";
 import { findRevisionAt } from "../api/times.js";
 import { isKubernetesKey } from "../decode/value.js";
+import { renderClosedList } from "../keys/closed.js";
 import { renderPreview } from "../keys/deletion.js";
 import { describeVersion } from "../keys/describe.js";
 import { renderEntryLink } from "../keys/links.js";
@@ -12,9 +14,10 @@ import { formatRoute } from "../lib/route.js";
 import { quoteForShell } from "../lib/shell.js";
 import { createSignalSequence } from "../lib/tasks.js";
 import { escapeName } from "../lib/text.js";
+import { createAgeNote } from "../ui/age.js";
 import { confirmAction } from "../ui/confirm.js";
 import { h, renderName, setChildren } from "../ui/dom.js";
-import { navigate, reloadView } from "../ui/navigation.js";
+import { navigate } from "../ui/navigation.js";
 import { loadInto, renderEmpty, renderNotice } from "../ui/states.js";
 import {
   renderBadge,
@@ -24,7 +27,7 @@ import {
   renderStats,
   renderTable,
 } from "../ui/widgets.js";
-import { applySteps, findVanished, planRewind, TooLargeError } from "./plan.js";
+import { applySteps, findVanished, planRewind, readRevision, TooLargeError } from "./plan.js";
 import { orderWrites } from "./rules.js";
 
 /** @import { Route } from "../lib/route.js" */
@@ -81,8 +84,7 @@ function renderForm({ prefix, revision, timeMs, isMissingOnly }) {
       time: time.value ? new Date(time.value).toISOString() : undefined,
       missing: missing.checked ? "1" : undefined,
     });
-    if (href === location.hash) reloadView();
-    else navigate(href);
+    navigate(href);
   };
   return h(
     "form",
@@ -105,7 +107,7 @@ function renderForm({ prefix, revision, timeMs, isMissingOnly }) {
 async function confirmRewind({ prefix, revision }, { steps, leased, deletions }) {
   const pending = orderWrites(steps);
   /** @type {Outcome} */
-  const outcome = { previousRevision: 0n, conflicts: [], expired: [], leased, vanished: [] };
+  const outcome = { previousRevision: 0n, conflicts: [], expired: [], leased, closed: [], vanished: [] };
   const progress = h("p", { class: "muted", role: "status" });
   const isHarmless = steps.every((step) => classify(step) === CREATE);
   const showProgress = () => {
@@ -122,9 +124,9 @@ async function confirmRewind({ prefix, revision }, { steps, leased, deletions })
     action: `Rewind ${formatPlural(steps.length, "key")}`,
     isHarmless,
     async run() {
-      await applySteps(pending, deletions, outcome, showProgress);
+      await applySteps(prefix, pending, deletions, outcome, showProgress);
       outcome.vanished = await findVanished(prefix, steps, outcome);
-      const count = steps.length - outcome.conflicts.length - outcome.expired.length;
+      const count = steps.length - outcome.conflicts.length - outcome.expired.length - outcome.closed.length;
       return `Rewound ${formatPlural(count, "key")}`;
     },
   });
@@ -151,7 +153,7 @@ const renderSkipped = (text, steps) =>
  * @param {Uint8Array} prefix
  * @param {Outcome} outcome
  */
-const renderOutcome = (prefix, { previousRevision, conflicts, expired, leased, vanished }) => [
+const renderOutcome = (prefix, { previousRevision, conflicts, expired, leased, closed, vanished }) => [
   renderNotice(
     "neutral",
     `The state before this rewind is revision ${previousRevision}. `,
@@ -164,6 +166,7 @@ const renderOutcome = (prefix, { previousRevision, conflicts, expired, leased, v
   renderSkipped("These keys changed after the preview, and were left alone:", conflicts),
   renderSkipped("These keys were skipped, because their lease ended after the preview:", expired),
   renderSkipped("These keys were skipped, because they have a live lease:", leased),
+  renderSkipped("These keys were skipped, because their prefix was closed after the preview:", closed),
   renderSkipped("These keys were restored, but have been deleted again:", vanished),
 ];
 
@@ -185,8 +188,9 @@ async function hasKubernetesObjects(steps) {
  * @returns {Promise<import("../ui/dom.js").Child>}
  */
 async function renderPlan(target, plan, onApplied) {
-  const { steps, expired, leased } = plan;
+  const { steps, expired, leased, closed } = plan;
   const skipped = [
+    renderClosedList("Closed prefixes are left alone. If one has moved, rewind it in its new cluster:", closed),
     renderSkipped("These keys are left out, because a client holds them with a live lease:", leased),
     renderSkipped("These keys are left out, because their lease has ended:", expired),
   ];
@@ -222,7 +226,7 @@ async function renderPlan(target, plan, onApplied) {
     renderCard(
       `Preview of revision ${target.revision}`,
       !isKubernetes &&
-        mayChange(toPrefixRange(target.prefix)) &&
+        cutToOpenRanges(toPrefixRange(target.prefix)).every(mayChange) &&
         renderButton("Rewind", rewind, { kind: "danger" }),
       renderTable(["Action", "Key"], rows),
       rest > 0 && h("footer", {}, h("span", { class: "muted" }, `and ${formatCount(rest)} more`)),
@@ -234,8 +238,9 @@ async function renderPlan(target, plan, onApplied) {
  * @param {Target} target
  * @param {AbortSignal} signal
  * @param {(outcome: Outcome) => void} onApplied
+ * @param {(revision: bigint) => void} onPlanned
  */
-async function loadPreview(target, signal, onApplied) {
+async function loadPreview(target, signal, onApplied, onPlanned) {
   if (!target.revision && target.timeMs > Date.now())
     return renderNotice("warn", "This time is in the future. Choose an earlier one.");
   const found = target.revision ? null : await findRevisionAt(target.timeMs, signal);
@@ -256,6 +261,7 @@ async function loadPreview(target, signal, onApplied) {
   const resolved = { ...target, revision: found?.revision ?? target.revision };
   try {
     const plan = await planRewind(resolved.prefix, resolved.revision, resolved.isMissingOnly, signal);
+    onPlanned(plan.revision);
     return await renderPlan(resolved, plan, onApplied);
   } catch (error) {
     if (error instanceof TooLargeError)
@@ -265,6 +271,9 @@ async function loadPreview(target, signal, onApplied) {
         renderCommand(resolved),
       );
     if (!hasCode(error, Code.OUT_OF_RANGE)) throw error;
+    const newest = await readRevision(target.prefix);
+    if (resolved.revision > newest)
+      return renderNotice("warn", `Revision ${resolved.revision} does not exist yet. The store is at revision ${newest}.`);
     return renderNotice(
       "warn",
       `The store's history does not include revision ${resolved.revision}. `,
@@ -287,14 +296,16 @@ export function showRewind(container, prefix, route, signal) {
     isMissingOnly: Boolean(route.getText("missing")),
   };
   const [outcome, preview] = [h("div", { class: "stack" }), h("div", { class: "stack" })];
-  container.append(renderForm(target), outcome, preview);
+  const age = createAgeNote("Preview again", signal);
+  container.append(renderForm(target), outcome, age.element, preview);
   const nextSignal = createSignalSequence(signal);
   /** @param {Outcome} [applied] */
   const load = (applied) => {
     if (applied) setChildren(outcome, renderOutcome(prefix, applied));
     preview.replaceChildren();
+    age.setRevision(0n);
     const previewSignal = nextSignal();
-    void loadInto(preview, previewSignal, () => loadPreview(target, previewSignal, load));
+    void loadInto(preview, previewSignal, () => loadPreview(target, previewSignal, load, age.setRevision));
   };
   if (target.revision || target.timeMs) load();
   else preview.append(renderEmpty("leases", "Choose a time or a revision", "The preview changes nothing."));

@@ -4,7 +4,7 @@ import { call, write } from "../api/http.js";
 import { findServingMember, getMemberName, listMembers, monitor } from "../api/monitor.js";
 import { session } from "../api/session.js";
 import { confirmAction } from "../ui/confirm.js";
-import { h, renderName, renderText } from "../ui/dom.js";
+import { h, renderMessage, renderName, renderText } from "../ui/dom.js";
 import { renderNotice } from "../ui/states.js";
 import { renderField } from "../ui/widgets.js";
 import { groupMembers, renderMemberNames, renderValue } from "./values.js";
@@ -42,7 +42,7 @@ export function confirmSet(setting) {
   return confirmAction({
     title: "Change this setting",
     body: [
-      h("div", {}, h("strong", {}, renderName(name)), h("p", { class: "muted" }, renderText(description))),
+      h("div", {}, h("strong", {}, renderName(name)), h("p", { class: "muted" }, renderMessage(description))),
       renderField("Value", input),
       h(
         "p",

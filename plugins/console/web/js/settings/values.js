@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Shows the values of a setting on the members.
 import { formatId } from "../lib/format.js";
-import { h, renderName, renderText } from "../ui/dom.js";
+import { h, renderMessage, renderName, renderText } from "../ui/dom.js";
 import { renderBadge } from "../ui/widgets.js";
 
 /** @import { MemberConfig, MemberSetting, Setting } from "../api/messages.js" */
@@ -71,7 +71,7 @@ export function renderValues(setting, configs) {
         "Not applied on ",
         renderMemberNames(group, configs),
         ": ",
-        renderText(error),
+        renderMessage(error),
       ),
     ),
   ];

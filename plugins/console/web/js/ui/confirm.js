@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The dialog that confirms an action before it runs, and asks for its parameters.
 import { Code, hasCode } from "../api/http.js";
-import { h, setChildren } from "./dom.js";
+import { h, renderMessage, setChildren } from "./dom.js";
 import { renderFailure, renderNotice, showToast } from "./states.js";
 import { renderButton } from "./widgets.js";
 
@@ -19,7 +19,7 @@ import { renderButton } from "./widgets.js";
  */
 
 /** @param {string} text */
-const renderWarning = (text) => renderNotice("warn", h("strong", {}, "Nothing was changed yet. "), text);
+const renderWarning = (text) => renderNotice("warn", h("strong", {}, "Nothing was changed yet. "), renderMessage(text));
 
 /**
  * @param {HTMLElement} form

@@ -147,10 +147,21 @@ export function renderName(name, marked) {
 }
 
 /**
- * Renders a part of a value, or a message from the server.
+ * Renders a part of a value, or any other text that must appear exactly.
  * @param {string} text
  */
 export const renderText = (text) => renderSegments(segmentValue(text));
+
+/**
+ * Renders a message from the server, in which backticks enclose commands. A name in double quotes keeps its backticks.
+ * @param {string} text
+ */
+export const renderMessage = (text) =>
+  text
+    .split(/("(?:[^"\\]|\\.)*"|`[^`]+`)/)
+    .map((part, i) =>
+      i % 2 === 1 && part.startsWith("`") ? h("code", {}, renderText(part.slice(1, -1))) : renderText(part),
+    );
 
 /**
  * Offers bytes as a download. The type keeps the browser from ever displaying them.

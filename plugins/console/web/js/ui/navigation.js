@@ -14,6 +14,9 @@ export function guardEdit(isDirty, signal) {
   addEventListener("beforeunload", (event) => isDirty() && event.preventDefault(), { signal });
 }
 
+/** Returns whether the view can be replaced without losing the user's input, or interrupting an action. */
+export const isIdle = () => !hasUnsavedEdit?.() && !document.querySelector("dialog");
+
 export const mayLeave = () => !hasUnsavedEdit?.() || confirm("Discard your unsaved changes?");
 
 /**
@@ -22,9 +25,19 @@ export const mayLeave = () => !hasUnsavedEdit?.() || confirm("Discard your unsav
  */
 export const replaceUrl = (href) => history.replaceState(null, "", href);
 
-/** @param {string} href */
+/** @param {string} href The current view's own URL reloads it. */
 export function navigate(href) {
-  location.hash = href;
+  if (href === location.hash) reloadView();
+  else location.hash = href;
+}
+
+/**
+ * Makes a link to the current view reload it, which the browser does not do.
+ * @param {MouseEvent} event
+ */
+export function reloadOnOwnLink({ target, ctrlKey, metaKey, shiftKey }) {
+  const link = target instanceof Element ? target.closest("a") : null;
+  if (link?.href === location.href && !ctrlKey && !metaKey && !shiftKey) reloadView();
 }
 
 export const reloadView = () => dispatchEvent(new HashChangeEvent("hashchange"));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame around every page: navigation, cluster health, the caller, the theme, and banners about outages.
 import { isLeaderless } from "../api/http.js";
-import { listMembers, monitor, summarizeHealth } from "../api/monitor.js";
+import { monitor, summarizeHealth } from "../api/monitor.js";
 import { session } from "../api/session.js";
 import { formatRoute } from "../lib/route.js";
 import { h, renderName, updateChildren } from "./dom.js";
@@ -38,8 +38,7 @@ function renderThemeMenu() {
 
 function renderOutage() {
   if (monitor.connectionError) {
-    const urls = listMembers().flatMap((report) => report.member.clientURLs ?? []);
-    const others = urls
+    const others = monitor.clientUrls
       .filter((url) => url !== location.origin && !session.config.proxy)
       .map((url, i) => [i > 0 ? " or " : " ", renderName(`${url}/ui/`)]);
     const subject = session.config.proxy ? "keywayctl console or its endpoint" : location.host;

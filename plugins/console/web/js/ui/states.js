@@ -3,7 +3,7 @@
 import { Code, hasCode, isLeaderless, isTransient } from "../api/http.js";
 import { session } from "../api/session.js";
 import { sleep } from "../lib/tasks.js";
-import { h, renderText, updateChildren } from "./dom.js";
+import { h, renderMessage, updateChildren } from "./dom.js";
 import { renderIcon } from "./icons.js";
 import { renderButton } from "./widgets.js";
 
@@ -48,7 +48,7 @@ export function describeError(error) {
   );
   // A message may start with the name of an option or a file, whose case matters.
   const sentence = message.replace(/^[a-z](?=[a-z]*[:,]?(?: |$))/, (letter) => letter.toUpperCase());
-  return renderText(message.endsWith(".") ? sentence : `${sentence}.`);
+  return renderMessage(message.endsWith(".") ? sentence : `${sentence}.`);
 }
 
 /**
@@ -98,8 +98,19 @@ export const renderFailure = (error) =>
   );
 
 /**
+ * @param {HTMLElement} container
+ * @param {unknown} error
+ */
+function markStale(container, error) {
+  if (container.querySelector(":scope > .stale")) return;
+  const notice = renderNotice("warn", h("strong", {}, "This is out of date. "), describeError(error));
+  notice.classList.add("stale");
+  container.prepend(notice);
+}
+
+/**
  * Fills a container with the result of a request, or with its error. During an outage or a new login it keeps what the
- * container shows, and repeats the request.
+ * container shows below a warning, and repeats the request.
  * @param {HTMLElement} container
  * @param {AbortSignal} signal
  * @param {() => Promise<Child>} render
@@ -110,7 +121,9 @@ export async function loadInto(container, signal, render) {
   while (!signal.aborted) {
     try {
       const content = await render();
-      if (!signal.aborted) updateChildren(container, content);
+      if (signal.aborted) return;
+      container.querySelector(":scope > .stale")?.remove();
+      updateChildren(container, content);
       container.dataset.loaded = "true";
       return;
     } catch (error) {
@@ -121,7 +134,8 @@ export async function loadInto(container, signal, render) {
           renderError(error, () => loadInto(container, signal, render)),
         );
       }
-      if (!container.dataset.loaded) updateChildren(container, renderError(error));
+      if (container.dataset.loaded) markStale(container, error);
+      else updateChildren(container, renderError(error));
       await sleep(RETRY_DELAY_MS, signal);
     }
   }

@@ -1,17 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
-// The closed prefixes, and the clients that still use them.
-import { describeState, isInUse, listClosedPrefixes } from "../api/closed.js";
+// The closed prefixes, and the clients that still use them. Only an administrator's cluster report has them.
 import { getMemberName, listMembers, monitor } from "../api/monitor.js";
-import { fromBase64 } from "../lib/bytes.js";
+import { fromBase64, hasPrefix } from "../lib/bytes.js";
 import { formatCount, formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
 import { h, renderName } from "../ui/dom.js";
 import { renderBadge, renderCard, renderTable } from "../ui/widgets.js";
 
-/** @import { ClosedPrefix } from "../api/messages.js" */
+/** @import { ClosedPrefix, ClusterReport } from "../api/messages.js" */
 
 const SHOWN_PREFIXES = 100;
 const SHOWN_CLIENTS = 10;
+
+/** @param {ClosedPrefix} closed */
+const isInUse = ({ clients = [], has_more_clients = false }) => clients.length > 0 || has_more_clients;
+
+/** @param {ClosedPrefix} closed */
+const describeState = ({ state = "" }) => state.charAt(0).toUpperCase() + state.slice(1);
+
+/**
+ * Returns the closed prefixes that lie inside a prefix or hold it. Those with clients come first.
+ * @param {ClusterReport | null} report
+ * @param {Uint8Array} openPrefix
+ */
+export const listReportedPrefixes = (report, openPrefix) =>
+  (report?.closed_prefixes ?? [])
+    .filter(
+      ({ prefix }) => hasPrefix(fromBase64(prefix), openPrefix) || hasPrefix(openPrefix, fromBase64(prefix)),
+    )
+    .sort((left, right) => Number(isInUse(right)) - Number(isInUse(left)));
 
 /** @param {ClosedPrefix} closed */
 function renderClients(closed) {
@@ -54,7 +71,7 @@ function renderState(closed) {
 
 /** @param {Uint8Array} openPrefix Only the closed prefixes that overlap it are shown. */
 export function renderClosedPrefixes(openPrefix) {
-  const all = listClosedPrefixes(monitor.report, openPrefix);
+  const all = listReportedPrefixes(monitor.report, openPrefix);
   if (all.length === 0) return null;
   const rows = all.slice(0, SHOWN_PREFIXES).map((closed) => {
     const prefix = fromBase64(closed.prefix);

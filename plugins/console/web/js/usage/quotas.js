@@ -191,6 +191,6 @@ export async function showQuotas(container, openPrefix, signal) {
     );
   } catch (error) {
     const reason = h("p", { class: "muted padded" }, "The quotas cannot be listed. ", describeError(error));
-    updateChildren(container, mayAdminister() && renderCard("Quotas", null, reason));
+    if (!signal.aborted) updateChildren(container, mayAdminister() && renderCard("Quotas", null, reason));
   }
 }
