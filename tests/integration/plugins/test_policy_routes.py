@@ -115,6 +115,7 @@ ROWS = [
     *harmless("cluster_version", "keyway/cluster/version"),
     *harmless("finalize_upgrade", "keyway/cluster/finalize"),
     *harmless("who_am_i", "keyway/whoami"),
+    *harmless("who_am_i", "keyway/prefixes/own"),
     *harmless("revision_times", "keyway/times", {"revisions": [2]}),
     *harmless("inspect_cluster", "keyway/settings/list"),
     *harmless("setting_set", "keyway/settings/set", {"name": "no.such", "value": "1"}),
@@ -147,6 +148,7 @@ ROWS = [
     *harmless("role_revoke_permission", "auth/role/revoke", {"role": "nobody"} | ALL),
     *harmless("role_delete", "auth/role/delete", {"role": "nobody"}),
     *harmless("user_delete", "auth/user/delete", NOBODY),
+    *harmless("user_secret", "keyway/logout"),  # It comes last, because it ends the token.
 ]
 
 
@@ -231,6 +233,7 @@ def test_no_request_reveals_or_changes_a_denied_key(make_cluster: Any, kind: str
                 elif is_asked == (row.kind in NOT_ASKED):
                     faults.append((path, row, text[:200], list(service.inputs)))
         assert faults == []
+        admin = log_in(client, "admin")
         service.handler = lambda _: False
         assert send(node.endpoint, "/v3/keyway/records", {}, admin).status == 403, (
             "the plain view needs a decision too"

@@ -86,9 +86,11 @@ class ChangeWriter {
     }
     KeyChange& change = changes.front();
     if (code == kOk) return CheckConflict(change);
-    if (IsClosedPrefixRefusal(client_->status()))
-      return SkipClosedPrefix(change, ExplainFailure(code, change));
-    if (client_->status().detail() != KW_DETAIL_LEASE_NOT_FOUND || change.head.lease == 0) {
+    if (IsClosedPrefixRefusal(client_->status())) {
+      Fault fault = SkipClosedPrefix(change, ExplainFailure(code, change));
+      // If the key is open, its lease has only closed keys. Such a lease accepts no other key, and counts as ended.
+      if (fault.code == kOk || change.head.lease == 0) return fault;
+    } else if (client_->status().detail() != KW_DETAIL_LEASE_NOT_FOUND || change.head.lease == 0) {
       return ExplainFailure(code, change);
     }
     ++result_->ended_leases;

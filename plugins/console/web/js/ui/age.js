@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Tells the age of a result that the page does not renew by itself.
+import { closedChanges } from "../api/closed.js";
 import { monitor } from "../api/monitor.js";
 import { session } from "../api/session.js";
 import { formatClock } from "../lib/format.js";
@@ -14,17 +15,19 @@ import { renderButton } from "./widgets.js";
  */
 export function createAgeNote(action, signal) {
   const text = h("span", { class: "muted" });
-  const element = h("div", { class: "row spread age", hidden: true }, text, renderButton(action, reloadView));
-  let shownRevision = 0n;
+  const element = h("div", { class: "row spread", hidden: true }, text, renderButton(action, reloadView));
+  let [shownRevision, hasOtherRules] = [0n, false];
   const update = () => {
-    element.hidden = shownRevision === 0n || BigInt(session.identity.header?.revision ?? 0) <= shownRevision;
+    const hasChanged = hasOtherRules || BigInt(session.identity.header?.revision ?? 0) > shownRevision;
+    element.hidden = shownRevision === 0n || !hasChanged;
   };
+  closedChanges.addEventListener("change", () => (hasOtherRules = true), { signal });
   monitor.addEventListener("poll", update, { signal });
   return {
     element,
     /** @param {bigint} revision That of the result, or 0 if none is shown. */
     setRevision(revision) {
-      shownRevision = revision;
+      [shownRevision, hasOtherRules] = [revision, false];
       text.textContent = `This result is from ${formatClock(Date.now())}. The store has changed since then.`;
       update();
     },
