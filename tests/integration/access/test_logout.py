@@ -11,6 +11,7 @@ from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.console_api import Reply, send
 from harness.wall_clock import WallClock
+from harness.webhook import Service
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("keyway_only")]
 
@@ -68,6 +69,21 @@ def test_a_jwt_cannot_be_ended(make_cluster: Any, tmp_path: Path) -> None:
     reply = log_out(node, token)
     assert (reply.status, "is_ended" in reply.json) == (200, False)
     put(node, token)
+
+
+def test_a_login_plugins_session_ends_but_an_external_token_does_not(make_cluster: Any) -> None:
+    with Service(lambda _: {"allow": True, "name": "ada", "groups": ["dev"]}) as service:
+        section = service.make_section(verify_tokens=True, group_roles=["dev=a"], timeout="30s", login_timeout="60s")
+        node = make_cluster(1, tls="0", auth_options=[CHEAP], observers=section).one
+        enable_auth(node.client)
+        session = log_in(node, "ada", "of ada")
+        put(node, session)
+        assert log_out(node, session).json["is_ended"]
+        assert is_refused(node, session)
+        assert is_refused(node, session.removeprefix("login~"))
+        put(node, log_in(node, "ada", "of ada"))
+        assert "is_ended" not in log_out(node, "token-of-ada").json
+        put(node, "token-of-ada")
 
 
 def test_the_logouts_of_a_user_are_limited_until_their_tokens_have_expired(make_cluster: Any) -> None:

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Polls the member that serves the page for the caller's rights, the closed prefixes and the cluster report.
 import { formatPlural } from "../lib/format.js";
-import { repeat } from "../lib/tasks.js";
+import { repeat, sleep } from "../lib/tasks.js";
 import { closedChanges, loadClosedPrefixes, setClosedPrefixes } from "./closed.js";
 import { ApiError, call, Code, credentials, hasCode, isLeaderless, setLeaderKnown } from "./http.js";
 import { localWrites } from "./keys.js";
@@ -13,7 +13,7 @@ const POLL_INTERVAL_MS = 2000;
 
 /**
  * Dispatches "report" when `report` or an error has changed, "revision" when the visible keys may have changed, "poll" each
- * time that the caller's rights and closed prefixes have been read, and "expired" when the caller must log in.
+ * time that the caller's rights have been read, and "expired" when the caller must log in.
  */
 class Monitor extends EventTarget {
   /** @type {ClusterReport | null} It is null while the member does not respond, so no view can show an old one. */
@@ -50,7 +50,6 @@ class Monitor extends EventTarget {
       if (isAnonymous(identity)) throw new ApiError(Code.UNAUTHENTICATED, "authentication is enabled");
       const hasChanged =
         this.connectionError || identity.header?.revision !== session.identity.header?.revision;
-      await loadClosedPrefixes(signal);
       if (token !== credentials.token) return;
       const rights = describeRights();
       session.identity = identity;
@@ -94,11 +93,14 @@ class Monitor extends EventTarget {
     this.report = this.reportError = this.connectionError = null;
     setLeaderKnown(true);
     setClosedPrefixes({});
-    await loadClosedPrefixes(signal).catch(() => {}); // The first poll reports the error.
+    // A member that cannot list them refuses reads of keys too, and must still show its diagnosis.
+    const pollClosed = () => loadClosedPrefixes(signal).catch(() => {});
+    await Promise.race([pollClosed(), sleep(POLL_INTERVAL_MS, signal)]);
     const onChange = () => this.dispatchEvent(new Event("revision"));
     localWrites.addEventListener("write", onChange, { signal });
     closedChanges.addEventListener("change", onChange, { signal });
     void repeat(POLL_INTERVAL_MS, signal, () => this.pollIdentity(signal));
+    void repeat(POLL_INTERVAL_MS, signal, pollClosed);
     void repeat(POLL_INTERVAL_MS, signal, async () => {
       // A caller without the right would only fill the audit log with refusals.
       if (!hasCode(this.reportError, Code.PERMISSION_DENIED) || session.identity.is_admin)
