@@ -66,7 +66,7 @@ int EndResult(int code) {
   }
   Json json = {{"result", code == kOk ? success : "not_applied"}};
   if (code != kOk && !result.error.empty()) json["error"] = result.error;
-  for (const auto& [name, value] : result.fields.items()) json.emplace(name, value);
+  for (const auto& [name, value] : result.fields.items()) json.emplace(name, Json(value));
   PrintJson(json);
   return code;
 }
