@@ -100,7 +100,7 @@ def test_three_members_get_the_closed_prefix_from_an_increment_without_a_new_rev
         node.state = "existing"
 
     assert "is not closed" in restore(target.nodes["a"], full, COPY, code=BAD_INPUT)
-    assert preview(tmp_path)["provenComplete"]
+    assert preview(tmp_path)["proven_complete"]
     outputs = [restore(node, full, increment, COPY) for node in target]
 
     assert len(set(map(read_cluster_id, outputs))) == 1

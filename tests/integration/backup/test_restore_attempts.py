@@ -76,7 +76,7 @@ def test_etcdutl_restores_tls_members_and_names_the_cluster(backup, tmp_path):
     assert result["voters"] == members
     # keywayctl ends the sessions, so its members must not form a cluster with those of etcdutl.
     own = ctl(*flags, "--name=a", "--keep-revisions", "--data-dir=own", "-w", "json", cwd=tmp_path)
-    assert json.loads(own)["clusterId"] != result["clusterId"]
+    assert json.loads(own)["cluster_id"] != result["cluster_id"]
 
     command = [tmp_path / "etcdutl", *flags, "--name=b"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True, timeout=60)
@@ -87,7 +87,7 @@ def test_etcdutl_restores_tls_members_and_names_the_cluster(backup, tmp_path):
     shown = os.read(terminal, 65536).decode()
     os.close(device)
     os.close(terminal)
-    assert f"Cluster ID: {result['clusterId']}\r\nVoters: {', '.join(members)}\r\n" in shown
+    assert f"Cluster ID: {result['cluster_id']}\r\nVoters: {', '.join(members)}\r\n" in shown
 
 
 @pytest.mark.slow

@@ -89,7 +89,7 @@ def test_only_a_flag_or_a_command_of_etcd_keeps_the_revisions(make_nodes, backup
         assert "--keep-revisions" in restore(node, backup, *flags, code=BAD_ARGUMENTS)
     assert restore_as_json(node, backup, "--dry-run")["revision"] == 3
     result = restore_as_json(node, backup, "--bump-revision=5")
-    assert (result["sourceRevision"], result["revision"]) == (3, 8)
+    assert (result["source_revision"], result["revision"]) == (3, 8)
     with pytest.raises(grpc.RpcError, match="compacted"):
         node.start().client.KV.Range(rpc.RangeRequest(key=b"key", revision=3))
 

@@ -217,12 +217,12 @@ def test_histories_before_and_after_a_restore_stay_apart(recording, folder, make
     old, new = list_ranges(folder)
     assert revision < end.state[0]
     newest = preview(folder)
-    assert (newest["revision"], newest["keys"], newest["sourceClusterId"]) == (
+    assert (newest["revision"], newest["keys"], newest["source_cluster_id"]) == (
         revision,
         len(pairs),
         new["cluster_id"],
     )
-    assert (newest["sourceHistoryId"], new["parent_history_id"]) == (new["history_id"], old["history_id"])
+    assert (newest["source_history_id"], new["parent_history_id"]) == (new["history_id"], old["history_id"])
     for flag in (f"--time={end.time}", f"--cluster-id={old['cluster_id']}", f"--history={old['history_id']}"):
         shown = preview(folder, flag)
         assert (shown["revision"], shown["keys"]) == (end.state[0], len(end.state[1]))
@@ -291,7 +291,7 @@ def test_chains_of_different_members_give_one_cluster_id(make_cluster, tmp_path)
         for file in folder.glob(f"*-{chain}-*"):
             shutil.copy(file, tmp_path / chain)
         flags = [*TWO_MEMBERS, "--data-dir", tmp_path / f"{chain}.data", "-w", "json"]
-        ids.add(json.loads(ctl("snapshot", "restore", tmp_path / chain, *flags))["clusterId"])
+        ids.add(json.loads(ctl("snapshot", "restore", tmp_path / chain, *flags))["cluster_id"])
 
     assert len(list(tmp_path.glob("*.data"))) == 3 and len(ids) == 1
 
@@ -299,7 +299,7 @@ def test_chains_of_different_members_give_one_cluster_id(make_cluster, tmp_path)
 def test_members_get_one_cluster_id_only_for_the_same_time(recording, tmp_path):
     def restore_id(directory, name):
         flags = ["--time", recording.marks[name].time, "--data-dir", tmp_path / directory, "-w", "json"]
-        return json.loads(ctl("snapshot", "restore", recording.folder, *TWO_MEMBERS, *flags))["clusterId"]
+        return json.loads(ctl("snapshot", "restore", recording.folder, *TWO_MEMBERS, *flags))["cluster_id"]
 
     assert restore_id("a", "before") == restore_id("b", "before") != restore_id("c", "just before")
 

@@ -66,7 +66,7 @@ def test_a_first_bump_is_the_same_in_the_folder_and_for_a_copy(node, folder, tmp
     )
 
     assert first["revision"] == second["revision"] == 1001
-    assert first["clusterId"] == second["clusterId"]
+    assert first["cluster_id"] == second["cluster_id"]
 
 
 def test_a_second_bump_starts_above_the_first_on_every_route(node, folder, tmp_path):

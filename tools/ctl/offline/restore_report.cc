@@ -21,10 +21,10 @@ void AddRestoreSource(const FoundBackup& found, Json* json) {
   if (found.maybe_chain == nullptr) return;
   (*json)["time"] = FormatPointInTime(found.state->point().time_ms);
   (*json)["kind"] = GetKindName(found.maybe_chain->kind);
-  (*json)["fullBackup"] = found.state->first_path();
+  (*json)["full_backup"] = found.state->first_path();
   if (found.GetCluster() == 0) return;
-  (*json)["sourceClusterId"] = HexId(found.GetCluster());
-  (*json)["sourceHistoryId"] = HexId(found.GetHistory());
+  (*json)["source_cluster_id"] = HexId(found.GetCluster());
+  (*json)["source_history_id"] = HexId(found.GetHistory());
 }
 
 // Returns the lines that name the backup that was chosen from a folder.
@@ -54,7 +54,7 @@ uint64_t FindLongestLeaseTtl(const BackupState& state, const PrefixCopy* maybe_c
 bool HasAuthentication(const BackupState& state) {
   bool has_auth = false;
   state.Visit("auth", [&](std::string_view key, std::string_view value) {
-    has_auth |= key == "authEnabled" && value == "\1";
+    has_auth |= key == "auth_enabled" && value == "\1";
   });
   return has_auth;
 }
@@ -87,11 +87,11 @@ void AddPrefixCopy(const PrefixCopy* maybe_copy, const BackupState& state, Json*
   if (maybe_copy == nullptr) return;
   (*json)["keys"] = maybe_copy->checksum.count();
   (*json)["checksum"] = maybe_copy->checksum.FormatHex();
-  (*json)["sourceRevision"] = state.revision();
+  (*json)["source_revision"] = state.revision();
   (*json)["leases"] = maybe_copy->leases.size();
-  (*json)["provenComplete"] = maybe_copy->unproven_prefixes.empty();
-  (*json)["keptRules"] = ListCopyRules(*maybe_copy, true);
-  (*json)["droppedRules"] = ListCopyRules(*maybe_copy, false);
+  (*json)["proven_complete"] = maybe_copy->unproven_prefixes.empty();
+  (*json)["kept_rules"] = ListCopyRules(*maybe_copy, true);
+  (*json)["dropped_rules"] = ListCopyRules(*maybe_copy, false);
 }
 
 // Returns lines that each start with a newline.
@@ -122,8 +122,8 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
   const uint64_t ttl_s = FindLongestLeaseTtl(*found.state, maybe_copy);
   if (context.flags.is_json()) {
     Json json = {{"revision", revision + flags.bump},
-                 {"sourceRevision", revision},
-                 {"clusterId", cluster},
+                 {"source_revision", revision},
+                 {"cluster_id", cluster},
                  {"voters", restored.voters}};
     json["longest_lease_ttl_s"] = ttl_s;
     AddRestoreSource(found, &json);
@@ -173,12 +173,12 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
   const uint64_t ttl_s = FindLongestLeaseTtl(state, maybe_copy);
   if (context.flags.is_json()) {
     // Scripts read from this how far a backup reaches, so it includes only a bump that a flag has asked for.
-    Json json = {{"dryRun", true},
+    Json json = {{"dry_run", true},
                  {"revision", state.revision() + (flags.is_bump_default ? 0 : flags.bump)},
                  {"keys", maybe_copy == nullptr ? state.GetKeys().size() : 0},
                  {"leases", count("lease")},
                  {"users", count("authUsers")},
-                 {"authEnabled", has_auth}};
+                 {"auth_enabled", has_auth}};
     json["longest_lease_ttl_s"] = ttl_s;
     AddRestoreSource(*found, &json);
     AddPrefixCopy(maybe_copy, state, &json);

@@ -15,6 +15,7 @@
 #include <cstring>
 #include <sstream>
 
+#include "cli/context.h"
 #include "layout/disk_files.h"
 #include "plugin/elf_file.h"
 #include "host/auth/identity_mapping.h"
