@@ -130,7 +130,7 @@ Fault FindCompactRevision(Client* client, const std::string& key, int64_t* revis
   etcdserverpb::RangeResponse ignored;
   int code = CallThroughOutage(client, kRange, request, &ignored);
   if (code != kOk && client->status().detail() == KW_DETAIL_COMPACTED) {
-    ChangeWatch watch(client, key, 1, [](const mvccpb::Event&) {});
+    ChangeWatch watch(client, key, 1, std::function<void(const mvccpb::Event&)>([](const mvccpb::Event&) {}));
     code = CatchUpThroughOutage(client, &watch, 1);
     *revision = watch.compact_revision();
     if (watch.is_compacted()) return {};
