@@ -47,7 +47,9 @@ class Operator:
         assert re.fullmatch(r"[\w./-]+", str(self.folder)), "the page's `find` gets this path without quotes"
         self.admin.loaded = f"{login}\n"
         self.hosts = [Host(str(n), f"127.0.0.{n}", self.admin.host(n), {}) for n in (4, 5, 6)]
-        self.outputs = {" ".join(step.command.split()): step.output for step in read_steps(PAGE)}
+        self.outputs = {
+            " ".join(step.command.split()): step.output and list(step.output) for step in read_steps(PAGE)
+        }
         self.page = Page()
 
     def begin(self, section: str) -> None:
@@ -258,6 +260,7 @@ def close_beside_lagging_member(operator: Operator, traffic: Traffic, lagging: H
     assert first.returncode == 1 and re.search(rf"{lagging.address} .* does not respond", first.stdout), first
     traffic.wait_for_more(traffic.maps)
     lagging.server.process.send_signal(signal.SIGCONT)
+    operator.outputs[f"keywayctl prefix close {PREFIX}"][-1] = "Result: unchanged"  # The rule is in force already.
     operator.follow("keywayctl prefix close", {"close": "close --command-timeout=60s"})
 
 

@@ -54,7 +54,7 @@ uint64_t FindLongestLeaseTtl(const BackupState& state, const PrefixCopy* maybe_c
 bool HasAuthentication(const BackupState& state) {
   bool has_auth = false;
   state.Visit("auth", [&](std::string_view key, std::string_view value) {
-    has_auth |= key == "auth_enabled" && value == "\1";
+    has_auth |= key == "authEnabled" && value == "\1";
   });
   return has_auth;
 }
