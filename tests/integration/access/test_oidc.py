@@ -339,7 +339,10 @@ def test_streams_and_sessions_end_when_the_token_expires(make_cluster, key, tmp_
     clock.advance(60)
     assert put(node, session) == INVALID and "expired" in put(node, token)
     queue = rpc.RangeRequest(key=b"a/lock/", range_end=prefix_end(b"a/lock/"))
-    assert [pair.lease for pair in node.client.KV.Range(queue, metadata=metadata).kvs] == leases[:1]
+    wait_until(  # The member deletes the waiter's key after it has responded.
+        "only the holder is queued",
+        lambda: [pair.lease for pair in node.client.KV.Range(queue, metadata=metadata).kvs] == leases[:1],
+    )
     assert put(node, lasting) == "OK" and next(unaffected).events
 
 
