@@ -12,7 +12,8 @@ import pytest
 from harness.client import prefix_end, rpc
 from harness.cluster import wait_until
 from harness.console_api import CONSOLE, add_reader, require_login
-from harness.ctl import run_ctl
+from harness.ctl import ctl, run_ctl
+from harness.migration import FailingProxy
 from harness.rewind import compact_after_backup, make_backup_section, read_clock
 from harness.sample_store import encode_pod, encode_secret, put_all
 
@@ -231,7 +232,9 @@ def test_secrets_are_masked_for_every_user_until_revealed(make_cluster: Any) -> 
     require_login(node.client)
     flags = ("--user=alice:alice", "--values", "--secret-prefix=/a/own/")
 
-    text = run_ctl(node, "diff", "/a/", "--revision=6", *flags).stdout
+    done = run_ctl(node, "diff", "/a/", "--revision=6", *flags)
+    text = done.stdout
+    assert done.stderr == ""
     assert ("hunter" in text, text.count("--reveal")) == (False, 4)
     assert '- metadata.name: "web-1"\n    + metadata.name: "web-2"\n' in text
     for key in ("/a/vault/db", "/a/copy", "/a/own/db", "/a/reused"):
@@ -241,6 +244,16 @@ def test_secrets_are_masked_for_every_user_until_revealed(make_cluster: Any) -> 
         assert (oldest["masked"], "value" in oldest) == (True, False)
     items = read_json(node, "diff", "/a/", "--revision=6", *flags)["keys"]
     assert [item["key_text"] for item in items if "value" in item["before"]] == ["/a/pod"]
+
+
+def test_values_are_all_masked_only_if_a_console_exists_and_cannot_be_asked(make_cluster: Any) -> None:
+    for name, observers in (("without-console", []), ("with-console", CONSOLE)):
+        node = make_cluster(1, name=name, tls="0", observers=observers).one
+        put(node, b"k", b"plain")
+        proxy = FailingProxy(node)  # It forwards only gRPC.
+        text = ctl("history", "k", "--values", node=proxy)
+        proxy.server.stop(None)
+        assert ("+ plain" in text, "--reveal" in text) == (not observers, bool(observers))
 
 
 def test_permissions_and_closed_prefixes_apply_also_to_backups(node: Any, tmp_path: Path) -> None:
@@ -255,7 +268,8 @@ def test_permissions_and_closed_prefixes_apply_also_to_backups(node: Any, tmp_pa
     require_login(node.client)
 
     alice = "--user=alice:alice"
-    assert read_json(node, "diff", "/own/", "--revision=1", alice)["created"] == 2
+    diff = read_json(node, "diff", "/own/", "--revision=1", alice)
+    assert (diff["created"], diff["closed_prefixes"]) == (2, ["/own/moved/"])
     assert list_versions(read_json(node, "history", "/own/k", alice)) == [(2, "created")]
     for command in (("diff", "/"), ("diff", "/other/"), ("history", "/other/k")):
         done = run_ctl(node, *command, "--revision=3", "--from", backup, alice, code=1)

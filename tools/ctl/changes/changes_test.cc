@@ -63,7 +63,7 @@ TEST(Secrets, FollowTheTableThatTheConsoleFollows) {
 
 TEST(Secrets, HaveTheDefaultPrefixOfTheConsole) {
   const console::Site site({});
-  EXPECT_EQ(nlohmann::json::parse(site.Route("GET", "api/config").body)["secret_prefixes"],
+  EXPECT_EQ(nlohmann::json::parse(site.Route("POST", "api/config").body)["secret_prefixes"],
             nlohmann::json::array({EncodeBase64(kKubernetesSecretsPrefix)}));
 }
 

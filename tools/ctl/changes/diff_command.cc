@@ -12,6 +12,7 @@
 #include "changes/key_versions.h"
 #include "changes/value_view.h"
 #include "commands.h"
+#include "etcd/session.pb.h"
 #include "offline/master_keys.h"
 #include "output/quoting.h"
 #include "output/show.h"
@@ -22,6 +23,9 @@
 
 namespace keyway::ctl {
 namespace {
+
+constexpr Method<keywaypb::ListOwnClosedPrefixesRequest, PrefixRules> kListOwnClosedPrefixes{
+    "/keywaypb.Session/ListOwnClosedPrefixes", true};
 
 struct DiffFlags {
   PastFlags past = {.time_flag = "--since"};
@@ -88,7 +92,9 @@ class PrefixComparison {
   }
 
   void FindClosedPrefixes() {
-    const PrefixRules rules = ReadPrefixRules(&client_);
+    // A member of release 0.8 lists the closed prefixes only for root.
+    PrefixRules rules;
+    if (client_.Call(kListOwnClosedPrefixes, {}, &rules) != kOk) rules = ReadPrefixRules(&client_);
     for (const keywaypb::PrefixRule& rule : rules.prefixes()) {
       if (!rule.prefix().starts_with(prefix_)) continue;
       closed_prefixes_.push_back(QuoteForTerminal(rule.prefix()));

@@ -83,7 +83,7 @@ std::vector<std::string> ReadSecretPrefixes(Client* client) {
   const std::string path = std::string(console::kMountPath).append(console::kApiPrefix).append("config");
   std::string page;
   std::string error = "the page " + path + " is malformed";
-  if (std::string failure; HttpGet(client->context(), client->endpoint(), path, &page, &failure) != kOk) {
+  if (std::string failure; HttpPost(client->context(), client->endpoint(), path, &page, &failure) != kOk) {
     error = failure;
   } else if (const std::optional<std::vector<std::string>> prefixes = ParseSecretPrefixes(page)) {
     return *prefixes;

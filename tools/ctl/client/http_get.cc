@@ -8,10 +8,9 @@ namespace {
 
 constexpr size_t kAnswerBytesMax = 16 << 20;
 
-}  // namespace
-
-int HttpGet(const Context& context, const std::string& endpoint, const std::string& path, std::string* body,
-            std::string* error, std::string* maybe_date) {
+// `action` is the method and the path. `rest` has any further headers, the empty line and the request's body.
+int FetchHttpPage(const Context& context, const std::string& endpoint, const std::string& action,
+                  const std::string& rest, std::string* body, std::string* error, std::string* maybe_date) {
   const std::string place = "endpoint " + endpoint + ": ";
   const auto now = std::chrono::steady_clock::now();
   const std::unique_ptr<Socket> socket =
@@ -21,7 +20,7 @@ int HttpGet(const Context& context, const std::string& endpoint, const std::stri
     return kBadConnection;
   }
   std::string request =
-      "GET " + path + " HTTP/1.1\r\nHost: " + socket->host() + "\r\nConnection: close\r\n\r\n";
+      action + " HTTP/1.1\r\nHost: " + socket->host() + "\r\nConnection: close\r\n" + rest;
   std::string answer;
   const Deadline deadline = now + context.command_timeout;
   Socket::Moved moved = Socket::Moved::kSome;
@@ -31,13 +30,13 @@ int HttpGet(const Context& context, const std::string& endpoint, const std::stri
   if (moved != Socket::Moved::kEnded || answer.empty()) {
     *error = place + (moved == Socket::Moved::kEnded
                           ? socket->why()
-                          : "GET " + path + " timed out, or its response was too large");
+                          : action + " timed out, or its response was too large");
     return kBadConnection;
   }
   const size_t head_end = answer.find("\r\n\r\n");
   const std::string status = answer.substr(0, answer.find("\r\n"));
   if (status.rfind("HTTP/1.1 200", 0) != 0 || head_end == std::string::npos) {
-    *error = place + "GET " + path + " returned \"" + status.substr(0, 100) + "\"";
+    *error = place + action + " returned \"" + status.substr(0, 100) + "\"";
     return kError;
   }
   const size_t date = answer.find("\r\nDate: ");
@@ -46,6 +45,19 @@ int HttpGet(const Context& context, const std::string& endpoint, const std::stri
   }
   *body = answer.substr(head_end + 4);
   return kOk;
+}
+
+}  // namespace
+
+int HttpGet(const Context& context, const std::string& endpoint, const std::string& path, std::string* body,
+            std::string* error, std::string* maybe_date) {
+  return FetchHttpPage(context, endpoint, "GET " + path, "\r\n", body, error, maybe_date);
+}
+
+int HttpPost(const Context& context, const std::string& endpoint, const std::string& path, std::string* body,
+             std::string* error) {
+  return FetchHttpPage(context, endpoint, "POST " + path,
+                       "Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}", body, error, nullptr);
 }
 
 }  // namespace keyway::ctl

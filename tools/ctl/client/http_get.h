@@ -14,5 +14,8 @@ namespace keyway::ctl {
 // server's clock says, in HTTP's form.
 int HttpGet(const Context& context, const std::string& endpoint, const std::string& path, std::string* body,
             std::string* error, std::string* maybe_date = nullptr);
+// Does the same for a page that requires a POST of an empty JSON object, as the console's API does.
+int HttpPost(const Context& context, const std::string& endpoint, const std::string& path, std::string* body,
+             std::string* error);
 
 }  // namespace keyway::ctl
