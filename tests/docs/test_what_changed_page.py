@@ -23,7 +23,9 @@ def list_lines(text: str) -> list[str]:
 
 
 @pytest.mark.slow
-def test_every_command_of_the_page_about_changes_prints_what_it_shows(make_cluster: Any, tmp_path: Path) -> None:
+def test_every_command_of_the_page_about_changes_prints_what_it_shows(
+    make_cluster: Any, tmp_path: Path
+) -> None:
     node = make_cluster(1, of="keyway", encryption="0", observers=make_backup_section(tmp_path)).one
     wait_until("the first backup", lambda: node.metric("keyway_backup_saved_revision") > 0)
     page, shown = Page(PAGE, lines_only=True), [list_lines(block) for block in read_blocks(PAGE, "text")]

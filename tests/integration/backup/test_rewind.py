@@ -73,7 +73,9 @@ def test_it_shows_the_changes_asks_and_touches_only_the_prefix(node):
     ]
     assert "--yes" in refused.stderr
     run_ctl(node, "rewind", "/a/", "--time", time, input="n\n", code=1)
-    dry_run = json.loads(run_ctl(node, "rewind", "/a/", "--time", time, "--dry-run", "-y", "-w", "json").stdout)
+    dry_run = json.loads(
+        run_ctl(node, "rewind", "/a/", "--time", time, "--dry-run", "-y", "-w", "json").stdout
+    )
     assert (dry_run["result"], dry_run["dry_run"], dry_run["planned"]["create"]) == ("unchanged", True, 1)
     assert node.client.revision() == revision
 

@@ -30,7 +30,9 @@ def put(node: Any, key: bytes, value: bytes, lease: int = 0) -> int:
 
 
 def delete(node: Any, key: bytes, range_end: bytes = b"") -> int:
-    return int(node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=key, range_end=range_end)).header.revision)
+    return int(
+        node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=key, range_end=range_end)).header.revision
+    )
 
 
 def compact(node: Any) -> int:
@@ -84,7 +86,12 @@ def test_diff_lists_every_difference_even_of_keys_that_a_rewind_skips(node: Any)
         ]
     assert "    - old\n    + new\\x07\n" in run_ctl(node, "diff", "/a/c", "--since", time, "--values").stdout
     diff = read_json(node, "diff", "/a/", "--since", time)
-    assert (diff["since_revision"], diff["revision"], diff["complete"], diff["rewritten"]) == (revision, last, True, 1)
+    assert (diff["since_revision"], diff["revision"], diff["complete"], diff["rewritten"]) == (
+        revision,
+        last,
+        True,
+        1,
+    )
     again, _, deleted = diff["keys"][:3]
     assert (again["recreated"], again["before"]["value_bytes"], again["after"]["value_bytes"]) == (True, 3, 4)
     assert "value" not in again["after"]
@@ -129,7 +136,12 @@ def test_history_crosses_deletions_and_marks_what_is_compacted(node: Any) -> Non
 
     history = read_json(node, "history", "k", "--values")
     assert (list_versions(history), list_gaps(history)) == (changes, [])
-    assert [base64.b64decode(item.get("value", "")) for item in history["versions"]] == [b"one", b"two", b"", b"three"]
+    assert [base64.b64decode(item.get("value", "")) for item in history["versions"]] == [
+        b"one",
+        b"two",
+        b"",
+        b"three",
+    ]
     assert all(item["time_is_exact"] for item in history["versions"])
     assert history["versions"][1]["time"][:19] <= time[:19] <= history["versions"][2]["time"][:19]
     lines = run_ctl(node, "history", "k", "--values").stdout.splitlines()
@@ -182,7 +194,9 @@ def test_a_continuous_backup_continues_the_history_and_dates_it_after_a_restore(
     assert all(item["time_is_exact"] for item in restored["versions"][:3])
 
 
-def test_gaps_between_backups_are_never_presented_as_complete(node: Any, make_cluster: Any, tmp_path: Path) -> None:
+def test_gaps_between_backups_are_never_presented_as_complete(
+    node: Any, make_cluster: Any, tmp_path: Path
+) -> None:
     first = put(node, b"/a/k", b"1")
     put(node, b"/a/early", b"1")
     run_ctl(node, "snapshot", "save", tmp_path / "1.db")
@@ -201,7 +215,10 @@ def test_gaps_between_backups_are_never_presented_as_complete(node: Any, make_cl
     history = read_json(node, "history", "/a/k", "--from", tmp_path)
     assert [revision for revision, _ in list_versions(history)] == [first, third, fifth]
     assert list_gaps(history) == [(saved + 1, third - 1), (fourth, fourth)]
-    assert list_versions(read_json(node, "history", "/a/early", "--from", tmp_path))[-1] == (deleted, "deleted")
+    assert list_versions(read_json(node, "history", "/a/early", "--from", tmp_path))[-1] == (
+        deleted,
+        "deleted",
+    )
     assert list_gaps(read_json(node, "history", "/a/k", "--from", tmp_path / "1.db")) == [(saved + 1, fourth)]
     text = run_ctl(node, "history", "/a/k", "--from", tmp_path).stdout
     assert f"(Any changes in revision {fourth} are missing.)" in text
@@ -302,6 +319,8 @@ def test_usage_lists_the_largest_keys(node: Any) -> None:
     rows = read_json(node, "usage", "--by-prefix", "--sample=0")
     assert [[key["bytes"] for key in row["largest_keys"]] for row in rows] == [list(range(36, 26, -1)), [106]]
     assert base64.b64decode(rows[1]["largest_keys"][0]["key"]) == b"/b/y/\x1b"
-    table = run_ctl(node, "usage", "--by-prefix", "--rows=1", "--sample=0").stdout.partition("LARGEST KEYS")[2]
+    table = run_ctl(node, "usage", "--by-prefix", "--rows=1", "--sample=0").stdout.partition("LARGEST KEYS")[
+        2
+    ]
     keys = [line.split()[1] for line in table.splitlines() if line.startswith("│")]
     assert (len(keys), keys[:2]) == (10, [r'"/b/y/\x1b"', "/a/x/17"])
