@@ -12,7 +12,8 @@ import pytest
 from harness.client import prefix_end, rpc
 from harness.cluster import wait_until
 from harness.console_api import CONSOLE, add_reader, require_login
-from harness.ctl import run_ctl
+from harness.ctl import ctl, run_ctl
+from harness.migration import FailingProxy
 from harness.rewind import compact_after_backup, make_backup_section, read_clock
 from harness.sample_store import encode_pod, encode_secret, put_all
 
@@ -29,7 +30,9 @@ def put(node: Any, key: bytes, value: bytes, lease: int = 0) -> int:
 
 
 def delete(node: Any, key: bytes, range_end: bytes = b"") -> int:
-    return int(node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=key, range_end=range_end)).header.revision)
+    return int(
+        node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=key, range_end=range_end)).header.revision
+    )
 
 
 def compact(node: Any) -> int:
@@ -83,7 +86,12 @@ def test_diff_lists_every_difference_even_of_keys_that_a_rewind_skips(node: Any)
         ]
     assert "    - old\n    + new\\x07\n" in run_ctl(node, "diff", "/a/c", "--since", time, "--values").stdout
     diff = read_json(node, "diff", "/a/", "--since", time)
-    assert (diff["since_revision"], diff["revision"], diff["complete"], diff["rewritten"]) == (revision, last, True, 1)
+    assert (diff["since_revision"], diff["revision"], diff["complete"], diff["rewritten"]) == (
+        revision,
+        last,
+        True,
+        1,
+    )
     again, _, deleted = diff["keys"][:3]
     assert (again["recreated"], again["before"]["value_bytes"], again["after"]["value_bytes"]) == (True, 3, 4)
     assert "value" not in again["after"]
@@ -128,7 +136,12 @@ def test_history_crosses_deletions_and_marks_what_is_compacted(node: Any) -> Non
 
     history = read_json(node, "history", "k", "--values")
     assert (list_versions(history), list_gaps(history)) == (changes, [])
-    assert [base64.b64decode(item.get("value", "")) for item in history["versions"]] == [b"one", b"two", b"", b"three"]
+    assert [base64.b64decode(item.get("value", "")) for item in history["versions"]] == [
+        b"one",
+        b"two",
+        b"",
+        b"three",
+    ]
     assert all(item["time_is_exact"] for item in history["versions"])
     assert history["versions"][1]["time"][:19] <= time[:19] <= history["versions"][2]["time"][:19]
     lines = run_ctl(node, "history", "k", "--values").stdout.splitlines()
@@ -181,7 +194,9 @@ def test_a_continuous_backup_continues_the_history_and_dates_it_after_a_restore(
     assert all(item["time_is_exact"] for item in restored["versions"][:3])
 
 
-def test_gaps_between_backups_are_never_presented_as_complete(node: Any, make_cluster: Any, tmp_path: Path) -> None:
+def test_gaps_between_backups_are_never_presented_as_complete(
+    node: Any, make_cluster: Any, tmp_path: Path
+) -> None:
     first = put(node, b"/a/k", b"1")
     put(node, b"/a/early", b"1")
     run_ctl(node, "snapshot", "save", tmp_path / "1.db")
@@ -200,7 +215,10 @@ def test_gaps_between_backups_are_never_presented_as_complete(node: Any, make_cl
     history = read_json(node, "history", "/a/k", "--from", tmp_path)
     assert [revision for revision, _ in list_versions(history)] == [first, third, fifth]
     assert list_gaps(history) == [(saved + 1, third - 1), (fourth, fourth)]
-    assert list_versions(read_json(node, "history", "/a/early", "--from", tmp_path))[-1] == (deleted, "deleted")
+    assert list_versions(read_json(node, "history", "/a/early", "--from", tmp_path))[-1] == (
+        deleted,
+        "deleted",
+    )
     assert list_gaps(read_json(node, "history", "/a/k", "--from", tmp_path / "1.db")) == [(saved + 1, fourth)]
     text = run_ctl(node, "history", "/a/k", "--from", tmp_path).stdout
     assert f"(Any changes in revision {fourth} are missing.)" in text
@@ -231,7 +249,9 @@ def test_secrets_are_masked_for_every_user_until_revealed(make_cluster: Any) -> 
     require_login(node.client)
     flags = ("--user=alice:alice", "--values", "--secret-prefix=/a/own/")
 
-    text = run_ctl(node, "diff", "/a/", "--revision=6", *flags).stdout
+    done = run_ctl(node, "diff", "/a/", "--revision=6", *flags)
+    text = done.stdout
+    assert done.stderr == ""
     assert ("hunter" in text, text.count("--reveal")) == (False, 4)
     assert '- metadata.name: "web-1"\n    + metadata.name: "web-2"\n' in text
     for key in ("/a/vault/db", "/a/copy", "/a/own/db", "/a/reused"):
@@ -241,6 +261,16 @@ def test_secrets_are_masked_for_every_user_until_revealed(make_cluster: Any) -> 
         assert (oldest["masked"], "value" in oldest) == (True, False)
     items = read_json(node, "diff", "/a/", "--revision=6", *flags)["keys"]
     assert [item["key_text"] for item in items if "value" in item["before"]] == ["/a/pod"]
+
+
+def test_values_are_all_masked_only_if_a_console_exists_and_cannot_be_asked(make_cluster: Any) -> None:
+    for name, observers in (("without-console", []), ("with-console", CONSOLE)):
+        node = make_cluster(1, name=name, tls="0", observers=observers).one
+        put(node, b"k", b"plain")
+        proxy = FailingProxy(node)  # It forwards only gRPC.
+        text = ctl("history", "k", "--values", node=proxy)
+        proxy.server.stop(None)
+        assert ("+ plain" in text, "--reveal" in text) == (not observers, bool(observers))
 
 
 def test_permissions_and_closed_prefixes_apply_also_to_backups(node: Any, tmp_path: Path) -> None:
@@ -255,7 +285,8 @@ def test_permissions_and_closed_prefixes_apply_also_to_backups(node: Any, tmp_pa
     require_login(node.client)
 
     alice = "--user=alice:alice"
-    assert read_json(node, "diff", "/own/", "--revision=1", alice)["created"] == 2
+    diff = read_json(node, "diff", "/own/", "--revision=1", alice)
+    assert (diff["created"], diff["closed_prefixes"]) == (2, ["/own/moved/"])
     assert list_versions(read_json(node, "history", "/own/k", alice)) == [(2, "created")]
     for command in (("diff", "/"), ("diff", "/other/"), ("history", "/other/k")):
         done = run_ctl(node, *command, "--revision=3", "--from", backup, alice, code=1)
@@ -288,6 +319,8 @@ def test_usage_lists_the_largest_keys(node: Any) -> None:
     rows = read_json(node, "usage", "--by-prefix", "--sample=0")
     assert [[key["bytes"] for key in row["largest_keys"]] for row in rows] == [list(range(36, 26, -1)), [106]]
     assert base64.b64decode(rows[1]["largest_keys"][0]["key"]) == b"/b/y/\x1b"
-    table = run_ctl(node, "usage", "--by-prefix", "--rows=1", "--sample=0").stdout.partition("LARGEST KEYS")[2]
+    table = run_ctl(node, "usage", "--by-prefix", "--rows=1", "--sample=0").stdout.partition("LARGEST KEYS")[
+        2
+    ]
     keys = [line.split()[1] for line in table.splitlines() if line.startswith("│")]
     assert (len(keys), keys[:2]) == (10, [r'"/b/y/\x1b"', "/a/x/17"])
