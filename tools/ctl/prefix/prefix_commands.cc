@@ -46,7 +46,6 @@ constexpr std::chrono::minutes kPurgeTimeout{10};
 constexpr char kSplitPage[] = "/usr/share/doc/keyway/operate/split-cluster.md";
 
 struct PrefixFlags {
-  int64_t revision = 0;
   bool is_confirmed = false;
   bool is_dry_run = false;
   std::vector<std::string> target;
@@ -508,6 +507,20 @@ int RunPrefixChecksum(const Context& context, int64_t revision, Arguments prefix
                    "prefix or stop its writers, and save another backup"));
 }
 
+void AddPrefixChecksumCommand(Command* group, const Context* context) {
+  const auto revision = std::make_shared<int64_t>(0);
+  group
+      ->Add("checksum <prefix>...", "Print the number and the checksum of the keys under a prefix",
+            [=](const Arguments& arguments) { return RunPrefixChecksum(*context, *revision, arguments); })
+      ->Add("rev", revision.get(),
+            "Read the keys at this revision, and fail if any have changed since. 0 means the current one.")
+      ->Explain(
+          "The checksum covers each key's name, value, revisions, version and lease. Compare it with the\n"
+          "output of `snapshot restore --prefix`. The command also works on etcd, and with the role root on "
+          "a\n"
+          "closed prefix.");
+}
+
 }  // namespace
 
 void AddPrefixCommands(Command* root, const Context* context) {
@@ -550,17 +563,7 @@ void AddPrefixCommands(Command* root, const Context* context) {
       ->Explain(
           "The clients are those that any member has refused within the last minute. It needs the role "
           "root.");
-  group
-      ->Add(
-          "checksum <prefix>...", "Print the number and the checksum of the keys under a prefix",
-          [=](const Arguments& arguments) { return RunPrefixChecksum(*context, flags->revision, arguments); })
-      ->Add("rev", &flags->revision,
-            "Read the keys at this revision, and fail if any have changed since. 0 means the current one.")
-      ->Explain(
-          "The checksum covers each key's name, value, revisions, version and lease. Compare it with the\n"
-          "output of `snapshot restore --prefix`. The command also works on etcd, and with the role root on "
-          "a\n"
-          "closed prefix.");
+  AddPrefixChecksumCommand(group, context);
   AddYesFlag(add_change("reopen", "Let clients use a closed prefix again",
                         [=](PrefixCommand* command) { return command->Reopen(flags->is_confirmed); }),
              &flags->is_confirmed)
