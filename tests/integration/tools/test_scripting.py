@@ -132,7 +132,9 @@ CHANGES = {
         ),
         Change("import backup.db --data-dir imported", repeated=NOT_APPLIED),
         Change("member recover --data-dir {data} --yes", NOT_APPLIED, NOT_APPLIED),
-        Change("export stopped.db --data-dir {data}", repeated=CHANGED, prepare=lambda s: s.cluster.one.stop()),
+        Change(
+            "export stopped.db --data-dir {data}", repeated=CHANGED, prepare=lambda s: s.cluster.one.stop()
+        ),
         Change(REWRITE, repeated=NOT_APPLIED),
         Change("member recover --data-dir {data} --dry-run", UNCHANGED),
         Change("member recover --data-dir {data} --yes", repeated=CHANGED),
@@ -229,7 +231,12 @@ auth disable --user root:secret
 # These run until they are stopped.
 JSON_STREAMS = ["watch key --rev 2", "lock door", "elect president me"]
 JSON_LINES_BY_SCENE = {
-    "two_sites": ["site status", "member promote west1", "member remove west1", "member add x --learner --peer-urls http://127.0.0.1:1"],
+    "two_sites": [
+        "site status",
+        "member promote west1",
+        "member remove west1",
+        "member add x --learner --peer-urls http://127.0.0.1:1",
+    ],
     "second_migration": ["migrate check", "migrate status"],
 }
 
@@ -346,7 +353,11 @@ def test_each_changing_command_can_be_repeated(name: str, request: pytest.Fixtur
                 scene.run(row.prepare) if isinstance(row.prepare, str) else row.prepare(scene)
             check_json_result(scene, row.line, row.first)
             done = scene.run(row.line, code=None)
-            assert done.stdout.splitlines()[-1] == f"Result: {row.repeated}", (row.line, done.stdout, done.stderr)
+            assert done.stdout.splitlines()[-1] == f"Result: {row.repeated}", (
+                row.line,
+                done.stdout,
+                done.stderr,
+            )
             assert (done.returncode != 0) == (row.repeated == NOT_APPLIED), row.line
             if row.repeated == UNCHANGED:
                 check_json_result(scene, row.line, UNCHANGED)
@@ -354,7 +365,9 @@ def test_each_changing_command_can_be_repeated(name: str, request: pytest.Fixtur
 
 def test_the_other_commands_print_only_json(one_member: Scene) -> None:
     scene = one_member
-    scene.values["lease"] = f"{scene.cluster.one.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID:x}"
+    scene.values["lease"] = (
+        f"{scene.cluster.one.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID:x}"
+    )
     scene.run("quota set /a/ --keys 1")
     scene.run("limit set --prefix /a/ --requests 1")
     for line in JSON_LINES:
@@ -362,7 +375,9 @@ def test_the_other_commands_print_only_json(one_member: Scene) -> None:
         done = scene.run(f"{line} -w json", code=None if line == "doctor" else 0, input=answer)
         parse_output(line, done.stdout)
     for line in JSON_STREAMS:
-        with Background(scene.folder / "stream", [paths.KEYWAYCTL, *scene.split(f"{line} -w json")]) as stream:
+        with Background(
+            scene.folder / "stream", [paths.KEYWAYCTL, *scene.split(f"{line} -w json")]
+        ) as stream:
             wait_until("a line", lambda running=stream: running.out.read_text().endswith("\n"))
             parse_output(line, stream.out.read_text())
 
@@ -372,7 +387,9 @@ def test_the_commands_for_several_members_print_only_json(name: str, request: py
     scene = request.getfixturevalue(name)
     for line in JSON_LINES_BY_SCENE[name]:
         # A membership change may have to wait for the previous one, and `migrate status` misses the trial.
-        output = wait_until(line, lambda one=line: scene.run(f"{one} -w json", code=None).stdout, interval=0.2)
+        output = wait_until(
+            line, lambda one=line: scene.run(f"{one} -w json", code=None).stdout, interval=0.2
+        )
         parse_output(line, output)
 
 
@@ -412,8 +429,15 @@ def test_binary_output_has_no_result_line(one_member: Scene) -> None:
 
 def test_a_change_without_a_response_has_an_unknown_outcome(one_member: Scene) -> None:
     with Suspension(lambda _node, method, _request: method, "SetQuota", keeps_request=True) as suspension:
-        words = [f"--endpoints={suspension.add_proxy(one_member.cluster.one)}", "--command-timeout=2s", "-w", "json"]
-        with Background(one_member.folder / "set", [paths.KEYWAYCTL, *words, "quota", "set", "/a/", "--keys=1"]) as command:
+        words = [
+            f"--endpoints={suspension.add_proxy(one_member.cluster.one)}",
+            "--command-timeout=2s",
+            "-w",
+            "json",
+        ]
+        with Background(
+            one_member.folder / "set", [paths.KEYWAYCTL, *words, "quota", "set", "/a/", "--keys=1"]
+        ) as command:
             suspension.wait_until_suspended(command)
             assert suspension.resume() != 0
     result = json.loads(command.out.read_text())
@@ -421,7 +445,9 @@ def test_a_change_without_a_response_has_an_unknown_outcome(one_member: Scene) -
     assert "unknown" not in one_member.run("quota set /a/ --keys 1 --endpoints 127.0.0.1:1", code=2).stderr
 
 
-def test_the_wait_for_health_ends_only_when_a_restarted_voter_has_caught_up(label: str, tmp_path: pathlib.Path) -> None:
+def test_the_wait_for_health_ends_only_when_a_restarted_voter_has_caught_up(
+    label: str, tmp_path: pathlib.Path
+) -> None:
     with TwoSites(label, east=2, west=1) as sites:
         east, west = sites.start().east[0], sites.west[0]
         promote_member(west, east)
@@ -430,7 +456,9 @@ def test_the_wait_for_health_ends_only_when_a_restarted_voter_has_caught_up(labe
         for number in range(10):
             revision = east.client.put(b"large%d" % number, os.urandom(100_000)).header.revision
         sites.link.cut()
-        with Background(tmp_path / "wait", make_ctl_command(sites, "endpoint", "health", "--wait=10m")) as waiting:
+        with Background(
+            tmp_path / "wait", make_ctl_command(sites, "endpoint", "health", "--wait=10m")
+        ) as waiting:
             west.launch()
             wait_until("west responds", lambda: west.client.status().header.revision)
             assert "is unhealthy" in run_ctl([west], "endpoint", "health", "--wait=300ms", code=1).stderr
@@ -443,4 +471,7 @@ def test_the_wait_for_health_ends_only_when_a_restarted_voter_has_caught_up(labe
         sites.link.bytes_per_s = 0
         run_ctl([east], "endpoint", "health", "--cluster", "--wait=2m")
         add_member(sites, "late")
-        assert "has not started" in run_ctl([east], "endpoint", "health", "--cluster", "--wait=1ms", code=1).stderr
+        assert (
+            "has not started"
+            in run_ctl([east], "endpoint", "health", "--cluster", "--wait=1ms", code=1).stderr
+        )
