@@ -29,13 +29,18 @@ add_library(keyway_ctl STATIC
   output/fields.cc output/json.cc output/output.cc output/progress.cc output/quoting.cc output/result.cc
   plugin/demo.cc plugin/dist.cc plugin/elf_file.cc plugin/local_node.cc plugin/plugin.cc plugin/plugin_check.cc
   plugin/plugin_build.cc plugin/test_server.cc
+  plugin/packaging_script.cc plugin/plugin_package.cc
   plugin/plugin_dev.cc plugin/plugin_new.cc plugin/plugin_try.cc
   rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc rewind/plan.cc rewind/rewind_command.cc
   rewind/batches.cc rewind/change_watch.cc rewind/preview.cc rewind/selection.cc
+  rewind/earlier_state.cc
+  changes/backup_versions.cc changes/diff_command.cc changes/history_command.cc changes/key_versions.cc
+  changes/kubernetes_fields.cc changes/line_diff.cc changes/secrets.cc changes/value_fields.cc changes/value_view.cc
   restore/backup_source.cc restore/preflight.cc restore/restore_command.cc restore/restore_plan.cc restore/restore_run.cc
   restore/undo.cc
   setup/certificate_list.cc setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
-  setup/cluster_state.cc setup/setup_commands.cc
+  setup/cluster_state.cc setup/setup_commands.cc setup/ca_rotation.cc setup/cluster_init.cc setup/install_commands.cc
+  setup/linked_clusters.cc setup/replace_host.cc setup/root_login.cc prefix/copy_check.cc
   site/catch_up.cc site/cluster_recover.cc site/failover.cc site/member_survey.cc site/rejoin.cc site/site_commands.cc site/sites.cc site/switchover.cc
   snapshot/backup_output.cc snapshot/snapshot.cc snapshot/snapshot_encryption.cc snapshot/snapshot_folder.cc
   web/console.cc web/console_calls.cc web/console_connection.cc web/console_server.cc offline/backup_destination.cc
@@ -84,4 +89,8 @@ foreach(package libcli11-dev libtomlplusplus-dev nlohmann-json3-dev)
 endforeach()
 
 keyway_test(NAME ctl_test SOURCES ctl_test.cc cli/flag_values_test.cc client/retry_test.cc
+  changes/changes_test.cc
   migrate/migrate_test.cc offline/restore_revisions_test.cc output/progress_test.cc LIBS keyway_ctl)
+if(TARGET ctl_test)
+  target_compile_definitions(ctl_test PRIVATE KEYWAY_SECRET_CASES="${CMAKE_CURRENT_SOURCE_DIR}/changes/secret_cases.json")
+endif()
