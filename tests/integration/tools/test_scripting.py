@@ -35,12 +35,11 @@ ETCD_COMMAND = re.compile(
 )
 # Backup checks read these two fields of `snapshot list`, so they keep their names.
 KEPT_NAMES = {"fromRevision", "toRevision"}
-# Remove an entry when its command gets a row, or when offline/restore_report.cc has renamed the field.
+# Remove an entry when its command gets a row.
 COMMANDS_WITHOUT_ROW = re.compile(
-    r"(cluster (init|add-host|update|certificates|add-client|renew|revoke|rotate-ca)|prefix|rewind|plugin|dist|demo"
-    r"|test-server)\b"
+    r"(cluster (init|add-host|update|certificates|add-client|renew|revoke|rotate-ca|replace-host)"
+    r"|prefix|rewind|plugin|dist)\b"
 )
-NAMES_NOT_RENAMED = {"clusterId", "sourceRevision"}
 
 
 @dataclasses.dataclass
@@ -171,6 +170,8 @@ put key value
 get key
 ls
 find key
+history key
+diff key --revision 1
 txn --interactive
 del missing
 compaction 2
@@ -235,7 +236,7 @@ JSON_LINES_BY_SCENE = {
         "site status",
         "member promote west1",
         "member remove west1",
-        "member add x --learner --peer-urls http://127.0.0.1:1",
+        "member add x --learner --peer-urls unix://absent:2380",
     ],
     "second_migration": ["migrate check", "migrate status"],
 }
@@ -315,7 +316,7 @@ def parse_output(line: str, output: str) -> list[Any]:
     documents = [json.loads(text) for text in output.splitlines()]
     assert documents, line
     for name, value in [] if ETCD_COMMAND.match(line) else list_fields(documents):
-        assert re.fullmatch("[a-z][a-z0-9_]*", name) or name in KEPT_NAMES | NAMES_NOT_RENAMED, (line, name)
+        assert re.fullmatch("[a-z][a-z0-9_]*", name) or name in KEPT_NAMES, (line, name)
         if name.endswith(("cluster_id", "member_id", "lease_id", "history_id")):
             assert isinstance(value, str) and re.fullmatch("[0-9a-f]+", value), (line, name, value)
     return documents
@@ -397,7 +398,7 @@ def test_no_source_file_names_a_field_in_camel_case() -> None:
     """This also finds the fields that only rare states have."""
     of_etcd = {"totalKey", "totalSize", "hashRevision", "compactRevision", "peerURLs"}
     field = re.compile(r'\{"([a-z]+[A-Z]\w*)",|\["([a-z]+[A-Z]\w*)"\] =')
-    files = [file for file in (paths.ROOT / "tools/ctl").rglob("*.cc") if file.name != "restore_report.cc"]
+    files = (paths.ROOT / "tools/ctl").rglob("*.cc")
     names = {"".join(match) for file in files for match in field.findall(file.read_text())}
     assert names - of_etcd == KEPT_NAMES
 
@@ -442,7 +443,8 @@ def test_a_change_without_a_response_has_an_unknown_outcome(one_member: Scene) -
             assert suspension.resume() != 0
     result = json.loads(command.out.read_text())
     assert result["result"] == "not_applied" and "The outcome is unknown" in result["error"]
-    assert "unknown" not in one_member.run("quota set /a/ --keys 1 --endpoints 127.0.0.1:1", code=2).stderr
+    one_member.cluster.one.stop()
+    assert "unknown" not in one_member.run("quota set /a/ --keys 1", code=2).stderr
 
 
 def test_the_wait_for_health_ends_only_when_a_restarted_voter_has_caught_up(
