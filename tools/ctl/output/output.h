@@ -31,7 +31,7 @@ class Table {
   std::vector<std::vector<std::string>> rows_;
 };
 
-// From now on, only PrintJson() writes to stdout, and the functions below write to stderr. The entry point calls this for
+// From now on, lines of text go to stderr, and Print() is only for streaming JSON. The entry point calls this for
 // `-w json`, except for etcd's commands under etcd's names.
 void ReserveStdoutForJson();
 bool IsStdoutReservedForJson();
