@@ -179,7 +179,7 @@ Json FormatVersionJson(const ValueFlags& flags, const mvccpb::KeyValue& version,
   Json json = {{"create_revision", version.create_revision()},
                {"mod_revision", version.mod_revision()},
                {"version", version.version()},
-               {"lease", version.lease()},
+               {"lease_id", PaddedHexId(static_cast<uint64_t>(version.lease()))},
                {"value_bytes", value_bytes}};
   if (!flags.needs_values()) return json;
   const bool is_masked = flags.IsMasked(version);

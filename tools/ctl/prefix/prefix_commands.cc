@@ -116,7 +116,7 @@ class PrefixCommand {
                  count.has_value() ? std::to_string(*count) : "unknown", clients.empty() ? "none" : clients});
     }
     if (context_.flags.is_json()) {
-      PrintJson({{"header", ToJson(rules_.header())}, {"prefixes", items}});
+      PrintJson({{"header", ToOwnJson(rules_.header())}, {"prefixes", items}});
     } else {
       Print(context_.flags.wants_table(true) ? table.ToString() : table.ToLines());
     }
@@ -288,7 +288,7 @@ class PrefixCommand {
     }
     if (flags.is_dry_run) {
       RecordChange(false);
-      AddToResult({{"dry_run", true}, {"header", ToJson(rules_.header())}, {"prefixes", items}});
+      AddToResult({{"dry_run", true}, {"header", ToOwnJson(rules_.header())}, {"prefixes", items}});
       Say(affected.empty() ? "These keys are closed already."
                            : "This would close " + Joined(affected, " and ") + ". Nothing was changed.");
       return kOk;
@@ -418,7 +418,7 @@ class PrefixCommand {
                   absl::StrCat("another command has changed ", QuoteForTerminal(prefix), ", which is now ",
                                NameState(prefix), ". Check `keywayctl prefix list`"));
     }
-    Json json = {{"header", ToJson(rules_.header())},
+    Json json = {{"header", ToOwnJson(rules_.header())},
                  {"prefixes", Json::array()},
                  {"members", result.member_count},
                  {"lagging_members", Json::array()}};
