@@ -2,6 +2,7 @@
 """The log and `doctor` count the waits before the kernel, and name the limit or the plugin that causes them."""
 
 import re
+from typing import Any
 
 import pytest
 
@@ -32,12 +33,27 @@ def test_a_limit_that_delays_requests_is_named(make_cluster):
     wait_for_line(node, r"slow_request kind=put took_ms=\d{3,} longest_phase=inbox .* code=4")
     assert "because of the limit for prefix=/app/" in wait_for_doctor(node, "requests_delayed")
 
-    run_ctl([node], "limit", "set", "--prefix=/app/", "--bytes=1B", "--expires=1h")
-    assert "requests_delayed" not in wait_for_doctor(node, "because of the temporary limit for prefix=/app/")
-
     run_ctl([node], "limit", "remove", "--prefix=/app/")
     waiting.result()
     wait_for_line(node, r"slow_request kind=range took_ms=\d{4,} longest_phase=inbox .* code=0")
+
+
+def test_a_limit_with_an_expiry_is_only_a_note(make_cluster: Any) -> None:
+    node = make_cluster(1, tls="0").one
+    run_ctl([node], "limit", "set", "--prefix=/app/", "--bytes=1B", "--expires=1h")
+    wait_until("the rule", lambda: node.metric("keyway_admission_rules") == 1)
+    node.client.put(b"/app/debt", bytes(3000))
+    call = node.client.channel.unary_unary("/etcdserverpb.KV/Range", rpc.RangeRequest.SerializeToString)
+    waiting = call.future(rpc.RangeRequest(key=b"/app/key"), timeout=600)
+
+    def read_long_delay() -> str:
+        """Without the expiry, a delay of this length would be a finding."""
+        report = run_ctl([node], "doctor", code=None).stdout
+        note = re.search(r"Note: .* the temporary limit for prefix=/app/ during (\d+) s", report)
+        return str(report) if note and int(note[1]) > 5 else ""
+
+    assert "requests_delayed" not in wait_until("doctor notes the limit", read_long_delay, interval=1)
+    waiting.cancel()
 
 
 @pytest.mark.parametrize(
