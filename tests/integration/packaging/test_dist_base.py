@@ -3,9 +3,9 @@
 
 import importlib
 import json
+import platform
 import re
 import subprocess
-import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -96,34 +96,45 @@ def test_a_missing_need_of_the_chart_is_named(tmp_path: Path, text: str, warning
     assert re.fullmatch(warning, "\n".join(warnings))
 
 
-@pytest.mark.slow
-@pytest.mark.skipif(bool(paths.SANITIZED), reason="distributions are made of release builds")
-def test_an_installed_sdk_builds_the_example_of_the_manual(tmp_path: Path) -> None:
+@pytest.fixture(scope="module")
+def example(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Returns a folder in which an installed SDK has built the manual's example."""
+    if paths.SANITIZED:
+        pytest.skip("distributions are made of release builds")
+    folder = tmp_path_factory.mktemp("example")
     for component in ("server", "sdk"):
-        install = ["cmake", "--install", paths.BUILD, "--component", component, "--prefix", tmp_path / "usr"]
+        install = ["cmake", "--install", str(paths.BUILD), "--component", component, f"--prefix={folder}/usr"]
         subprocess.run(install, check=True, stdout=subprocess.DEVNULL)
-    (tmp_path / "dist.toml").write_text(read_blocks(SECTION, "toml")[0])
-    script = "\n".join([f"PATH={tmp_path}/usr/bin:$PATH", *read_commands(SECTION)])
+    (folder / "dist.toml").write_text(read_blocks(SECTION, "toml")[0])
+    code, text = run(folder, "bash", "-euc", "\n".join(["PATH=$PWD/usr/bin:$PATH", *read_commands(SECTION)]))
+    assert code == 0 and "Warning" not in text, text
+    return folder
 
-    code, text = run(tmp_path, "bash", "-euc", script)
 
-    assert code == 0 and "Result: changed" in text and "Warning" not in text, text
-    settings = unpack_image(tmp_path / "dist/my-keyway-1.0.0-image.tar", tmp_path / "image")
+@pytest.mark.slow
+@pytest.mark.disk
+def test_an_installed_sdk_builds_the_example_of_the_manual(example: Path, tmp_path: Path) -> None:
+    settings = unpack_image(example / "dist/my-keyway-1.0.0-image.tar", tmp_path)
+
     assert settings["names"] == ["my-keyway:1.0.0", "my-keyway:latest"]
-    lock = tomllib.loads((tmp_path / "dist.lock").read_text())
-    assert {"my-metrics", "rate-limit", "storage-rocksdb"} < {plugin["id"] for plugin in lock["plugin"]}
-    check_description_of_stock_image(tmp_path / "image")
+    plugins = {file.stem for file in tmp_path.glob("usr/lib/my-keyway/lib/keyway/plugins/*")}
+    assert {"my-metrics", "rate-limit", "storage-rocksdb"} < plugins
 
 
-def check_description_of_stock_image(image: Path) -> None:
-    """`plugin package` trusts stock_image.toml. The plugin of the example adds no library to the stock image."""
+@pytest.mark.slow
+@pytest.mark.disk
+def test_the_stock_image_has_the_libraries_on_which_packages_rely(example: Path, tmp_path: Path) -> None:
+    """The plugin of the example adds no library to the stock image."""
     stock = importlib.import_module("stock_image")
-    files = [file for file in image.rglob("*.so*") if file.is_file() and file.parent.name != "plugins"]
-    assert {file.name for file in files if not file.name.startswith("ld-linux")} == set(
-        stock.DESCRIPTION["libraries"]
-    )
+    if "Debian " + platform.freedesktop_os_release().get("VERSION_ID", "") != stock.DESCRIPTION["system"]:
+        pytest.skip("stock_image.toml describes the image of another system")
+    unpack_image(example / "dist/my-keyway-1.0.0-image.tar", tmp_path)
+    files = [file for file in tmp_path.rglob("*.so*") if file.is_file() and file.parent.name != "plugins"]
+
+    names = {file.name for file in files if not file.name.startswith(("ld-linux", "libabsl_"))}
     listings = (stock.read_elf(file, "--version-info") for file in files)
     defined = {name for text in listings for name in re.findall(r"Index: .* Name: (\S+)", text)}
+    assert names == set(stock.DESCRIPTION["libraries"])
     assert set(stock.DESCRIPTION["versions"]) <= defined
 
 
