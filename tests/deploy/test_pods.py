@@ -410,7 +410,7 @@ def install_with_plugins(kubernetes, folder):
         'kubectl() { command kubectl --namespace=plugins "$@"; }',
         "export HELM_NAMESPACE=plugins",
     ]
-    assert ", my-auth, 0.1.0, " in follow(kubernetes, folder, *in_namespace, *commands)
+    assert re.search(r"my-auth\W+0\.1\.0", follow(kubernetes, folder, *in_namespace, *commands))
     return release
 
 
@@ -419,7 +419,7 @@ def check_plugin_versions(release, version):
         listing = release.kubernetes.execute(
             "plugins", f"keyway-{number}", "keywayctl", "plugin", "list", "--running"
         )
-        assert re.findall(r", (my-\w+), ([\d.]+),", listing) == [("my-auth", version), ("my-store", version)]
+        assert re.findall(r"(my-\w+)\W+([\d.]+)", listing) == [("my-auth", version), ("my-store", version)]
 
 
 def refuse_another_build(release, plugins):
@@ -478,13 +478,14 @@ def test_the_image_runs_a_mounted_package(kubernetes, tmp_path):
     """The volumes of the manual's `docker run` become those of a pod."""
     page = plugin_packages.PAGE
     follow(kubernetes, tmp_path, *read_commands(f"{page}#Package the plugin"))
-    follow(kubernetes, tmp_path, "mkdir opt config", "tar xzf dist/*.tar.gz -C opt", "cp tokens config")
+    follow(kubernetes, tmp_path, "mkdir opt config", "tar xzf dist/*.tar.gz -C opt")
     sections = read_blocks(f"{page}#Install it beside the packages or an archive", "toml")[0]
     (tmp_path / "config/keyway.toml").write_text(
         (paths.ROOT / "packaging/keyway.toml").read_text() + sections
     )
     places = {"/opt/keyway": "opt", "$PWD/config": "config"}
-    (command,) = read_commands(f"{page}#Run it in the image")
+    install, command = read_commands(f"{page}#Run it in the image")
+    follow(kubernetes, tmp_path, install)
     mounts, volumes = [], []
     for source, target in re.findall(r'-v "?(\S+):(\S+):ro', command):
         mounts.append({"name": places[source], "mountPath": target, "readOnly": True})
