@@ -11,7 +11,8 @@ import tomllib
 import pytest
 from old_system import LIBC_HOOKS, OldSystem
 
-from harness import distribution, paths
+from harness import distribution, paths, plugin_packages
+from harness.manual import read_commands
 from harness.toolchain_root import ToolchainRoot, find_complete_archive
 
 pytestmark = [pytest.mark.disk, pytest.mark.machine_network]
@@ -114,6 +115,26 @@ END
     run = root.run(USE_ARCHIVE + script)
 
     assert '"name": "rust-std"' in run.errors and '"name": "my_metrics"' in run.errors
+
+
+@pytest.mark.usefixtures("quick_start")
+def test_a_packaged_plugin_runs_beside_the_archive(root):
+    """The manual's directories move into the user's home, and a process stands in for the service."""
+    setup = USE_ARCHIVE + "mkdir -p ship/etc/keyway && cd ship\nopenssl() { echo secret; }\n"
+    packaged = root.run(setup + "\n".join(read_commands(f"{plugin_packages.PAGE}#Package the plugin")))
+    steps = "\n".join(plugin_packages.list_installation_commands(packaged.output))
+    steps = re.sub(r"/(opt|etc)/keyway", r"/home/author/ship\g<0>", steps).replace(" -g keyway", "")
+    service = """
+    cp ../keyway-*-complete/keyway.toml etc/keyway
+    systemctl() {
+      keywayd --config etc/keyway/keyway.toml --data-dir data &
+      until keywayctl endpoint health; do kill -0 $!; sleep 0.2; done
+    }
+    """
+
+    run = root.run(setup + service + steps)
+
+    assert "match the lock file" in run.output and re.search(r"auth\[1\]\W+my-auth\W", run.output)
 
 
 def test_it_has_every_plugin_with_the_manifest_of_the_build(unpacked):
