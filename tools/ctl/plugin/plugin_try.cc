@@ -57,6 +57,8 @@ int Run(validator::Flags* flags, bool is_bench, const Arguments& files) {
 void AddOne(Command* plugin, const Context* context, const char* usage, const char* help, bool is_bench) {
   auto flags = std::make_shared<validator::Flags>();
   Command* const command = plugin->Add(usage, help, [=](const Arguments& files) {
+    if (flags->list && context->flags.is_json())
+      return Fail(kBadFeature, "plugin test --list has no JSON output. Run it without `-w json`");
     flags->json |= context->flags.is_json();
     return Run(flags.get(), is_bench, files);
   });
