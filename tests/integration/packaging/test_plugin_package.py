@@ -192,7 +192,10 @@ def test_a_plugin_that_the_stock_image_cannot_load_is_refused(tmp_path: Path, re
     assert list(tmp_path.glob("dist/*")) == []
 
 
-@pytest.mark.parametrize("command", ["plugin build", "plugin dev", "plugin test a.so --list", "dist verify .", "demo", "test-server"])
+@pytest.mark.parametrize(
+    "command",
+    ["plugin build", "plugin dev", "plugin test a.so --list", "dist verify .", "demo", "test-server"],
+)
 def test_a_command_without_json_refuses_it(tmp_path: Path, command: str) -> None:
     code, text = run(tmp_path, "keywayctl", *command.split(), "-w", "json")
 
