@@ -36,6 +36,7 @@ keywayctl put greeting hello
 keywayctl get greeting
 printf 'value("greeting") = "hello"\\n\\nput a 1\\n\\nput b 1\\n\\n' | keywayctl txn
 keywayctl ls; keywayctl find greet
+keywayctl diff greet --revision 1; keywayctl history greeting
 shows /ui/ keywayctl console --listen=127.0.0.1:0
 keywayctl del a
 shows hello keywayctl watch greeting --rev=1
@@ -55,7 +56,7 @@ keywayctl top; keywayctl events; keywayctl disconnect --address 10.0.0.7
 keywayctl quota set /tenant/ --keys 10; keywayctl quota list; keywayctl quota remove /tenant/
 keywayctl limit set --prefix /tenant/ --requests 10; keywayctl limit list; keywayctl limit remove --prefix /tenant/
 keywayctl prefix close /tenant/; keywayctl prefix list; keywayctl prefix checksum /tenant/
-keywayctl prefix purge /tenant/ --yes; keywayctl prefix reopen /tenant/ --yes
+keywayctl prefix purge /tenant/ --no-copy --yes; keywayctl prefix reopen /tenant/ --yes
 keywayctl rewind greeting --revision 2 --yes
 keywayctl support-bundle cluster.tar
 keywayctl check datascale

@@ -10,9 +10,11 @@
 #include "absl/strings/str_cat.h"
 #include "doctor/format.h"
 #include "keyway/closed_prefix.h"
+#include "keyway/ended_token.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/features.h"
 #include "keyway/message_fields.hpp"
+#include "keyway/prefix_copy_origin.h"
 
 namespace keyway {
 namespace {
@@ -252,6 +254,7 @@ class PrefixCopyPlanner {
         for (const Fork& fork : DecodeHistory(value)) copy_.source_ids.insert(fork.id);
       }
       if (kind == KW_RULE_HISTORY || kind == KW_RULE_FAILOVER || kind == KW_RULE_RESTORE) return;
+      if (kind == kRuleEndedToken) return;  // The new cluster accepts none of the source's tokens.
       copy_.rules.push_back({kind, std::string(name), std::string(value), IsRuleKept(kind, name)});
       if (kind != KW_RULE_CLOSED_PREFIX || !copy_.rules.back().is_kept) return;
       copy_.warnings.push_back(
@@ -274,6 +277,12 @@ class PrefixCopyPlanner {
 };
 
 }  // namespace
+
+std::vector<uint64_t> PrefixCopy::ListOrigin() const {
+  std::set<uint64_t> origin = source_ids;
+  for (const auto& [prefix, revision] : closed_at) origin.insert(MarkCopiedPrefix(prefix, revision));
+  return {origin.begin(), origin.end()};
+}
 
 bool PrefixCopy::Contains(const BackupState& state, const BackupRecord& record) const {
   return HasAnyPrefix(record.key, prefixes) && state.IsCurrent(record);

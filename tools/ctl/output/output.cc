@@ -2,6 +2,7 @@
 #include "output/output.h"
 
 #include <algorithm>
+#include <atomic>
 #include <cmath>
 #include <cstdint>
 #include <cstdio>
@@ -14,6 +15,8 @@
 
 namespace keyway::ctl {
 namespace {
+
+std::atomic<bool> is_stdout_reserved = false;
 
 bool IsNumber(std::string_view text) {
   return !text.empty() && text.find_first_not_of("0123456789.-%") == std::string_view::npos;
@@ -120,13 +123,18 @@ std::string Table::ToLines() const {
   return out;
 }
 
+void ReserveStdoutForJson() { is_stdout_reserved = true; }
+
+bool IsStdoutReservedForJson() { return is_stdout_reserved; }
+
 void Print(std::string_view bytes) {
   std::fwrite(bytes.data(), 1, bytes.size(), IsJsonResultPending() ? stderr : stdout);
 }
 
 void PrintRawLine(std::string_view bytes) {
-  Print(bytes);
-  Print("\n");
+  std::FILE* const stream = is_stdout_reserved ? stderr : stdout;
+  std::fwrite(bytes.data(), 1, bytes.size(), stream);
+  std::fputc('\n', stream);
 }
 
 void PrintLine(std::string_view text) { PrintRawLine(EscapeControls(text)); }
