@@ -18,7 +18,7 @@ import pytest
 from harness import paths
 from harness.background import Background, link_keywayctl
 from harness.client import rpc
-from harness.cluster import add_member, promote_member, wait_settled, wait_until
+from harness.cluster import add_member, free_port, promote_member, wait_settled, wait_until
 from harness.ctl import make_ctl_command, run_ctl, run_keywayctl
 from harness.migration_pair import make_pair_fixture  # noqa: F401
 from harness.sites import TwoSites, wait_until_fenced
@@ -35,11 +35,8 @@ ETCD_COMMAND = re.compile(
 )
 # Backup checks read these two fields of `snapshot list`, so they keep their names.
 KEPT_NAMES = {"fromRevision", "toRevision"}
-# Remove an entry when its command gets a row.
-COMMANDS_WITHOUT_ROW = re.compile(
-    r"(cluster (init|add-host|update|certificates|add-client|renew|revoke|rotate-ca|replace-host)"
-    r"|prefix|rewind|plugin|dist)\b"
-)
+# These need a compiler or an installed SDK. test_plugin_package.py and test_dist_base.py repeat them.
+REPEATED_ELSEWHERE = {"plugin package", "dist build"}
 
 
 @dataclasses.dataclass
@@ -118,6 +115,13 @@ CHANGES = {
         Change("limit set --address 10.0.0.0/8 --block"),
         Change("limit remove --address 10.0.0.0/8"),
         Change("disconnect --address 127.0.0.77", prepare=connect_from_other_address),
+        Change("prefix close /moved/", prepare="put /moved/key 1"),
+        Change("prefix purge /moved/ --yes", NOT_APPLIED, NOT_APPLIED),
+        Change("prefix purge /moved/ --no-copy --yes"),
+        Change("prefix reopen /moved/ --yes"),
+        Change("rewind /moved/ --revision 2 --dry-run", UNCHANGED),
+        Change("rewind /moved/ --revision 2 --yes"),
+        Change("plugin new auth my-auth --lang c"),
         Change("support-bundle bundle.tar", repeated=CHANGED),
         Change("support-bundle {key}", NOT_APPLIED, NOT_APPLIED),
         Change("export backup.db", repeated=CHANGED, prepare="put key 1"),
@@ -137,6 +141,18 @@ CHANGES = {
         Change(REWRITE, repeated=NOT_APPLIED),
         Change("member recover --data-dir {data} --dry-run", UNCHANGED),
         Change("member recover --data-dir {data} --yes", repeated=CHANGED),
+    ],
+    "directory": [
+        Change("cluster init 127.0.0.1 127.0.0.2 --client-port {port} --peer-port {peer_port}"),
+        Change("cluster add-host 127.0.0.3"),
+        Change("cluster add-client app"),
+        Change("cluster update --leader-priority 127.0.0.1=1"),
+        Change("cluster renew app", repeated=CHANGED),
+        Change("cluster revoke app"),
+        Change("cluster rotate-ca --step 1"),
+        Change("cluster rotate-ca --step 2", NOT_APPLIED, NOT_APPLIED),
+        # tests/docs/test_tls_page.py replaces a member of a running cluster twice.
+        Change("cluster replace-host 127.0.0.3 127.0.0.4 --command-timeout 100ms", NOT_APPLIED, NOT_APPLIED),
     ],
     "unfinished_upgrade": [
         Change("cluster finalize"),
@@ -195,6 +211,14 @@ move-leader a
 settings list
 quota list
 limit list
+prefix list
+prefix checksum /a/
+cluster certificates
+plugin list
+plugin inspect storage-lmdb
+plugin check {plugin}
+plugin test {plugin}
+plugin bench {plugin}
 snapshot save backup.db
 snapshot status backup.db
 snapshot list .
@@ -248,6 +272,12 @@ def one_member(make_cluster: Any, tmp_path: pathlib.Path) -> Scene:
     node = cluster.one
     values = {"data": node.data_dir, "key": cluster.master_key_file, "peer_url": node.peer_url}
     return Scene(tmp_path, [f"--endpoints={node.endpoint}"], cluster, values)
+
+
+@pytest.fixture
+def directory(tmp_path: pathlib.Path) -> Scene:
+    """No member runs."""
+    return Scene(tmp_path, [], values={"port": free_port(), "peer_port": free_port()})
 
 
 @pytest.fixture
@@ -335,7 +365,7 @@ def test_every_command_has_a_row_or_refuses_json() -> None:
     printers = {name_command(line) for line in lines}
     assert len(read_help()) > 100
     for command, text in read_help().items():
-        if COMMANDS_WITHOUT_ROW.match(command):
+        if command in REPEATED_ELSEWHERE:
             continue
         if "The command has no JSON output." in text:
             done = run_keywayctl(*command.split(), "-w", "json", code=4)
@@ -370,6 +400,8 @@ def test_the_other_commands_print_only_json(one_member: Scene) -> None:
         f"{scene.cluster.one.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID:x}"
     )
     scene.run("quota set /a/ --keys 1")
+    scene.values["plugin"] = paths.PLUGINS / "metrics-prometheus.so"
+    scene.run("cluster init a")
     scene.run("limit set --prefix /a/ --requests 1")
     for line in JSON_LINES:
         answer = "\n\n\n" if line.startswith("txn") else "password\n"
