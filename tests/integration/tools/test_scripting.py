@@ -400,7 +400,7 @@ def test_the_other_commands_print_only_json(one_member: Scene) -> None:
         f"{scene.cluster.one.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID:x}"
     )
     scene.run("quota set /a/ --keys 1")
-    scene.values["plugin"] = paths.PLUGINS / "metrics-prometheus.so"
+    scene.values["plugin"] = paths.BUILD / "lib/keyway/plugins/metrics-prometheus.so"
     scene.run("cluster init a")
     scene.run("limit set --prefix /a/ --requests 1")
     for line in JSON_LINES:
