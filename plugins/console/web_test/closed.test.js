@@ -36,7 +36,8 @@ test("a level lists the reported prefixes that overlap it, and those in use firs
     ],
   };
   /** @param {string} open */
-  const list = (open) => listReportedPrefixes(report, encodeUtf8(open)).map(({ prefix = "" }) => atob(prefix));
+  const list = (open) =>
+    listReportedPrefixes(report, encodeUtf8(open)).map(({ prefix = "" }) => atob(prefix));
   assert.deepEqual(list(""), ["/a/b/", "/a/", "/c/"]);
   assert.deepEqual(list("/a/x/"), ["/a/"]);
   assert.deepEqual(list("/d/"), []);

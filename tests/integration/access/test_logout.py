@@ -73,7 +73,9 @@ def test_a_jwt_cannot_be_ended(make_cluster: Any, tmp_path: Path) -> None:
 
 def test_a_login_plugins_session_ends_but_an_external_token_does_not(make_cluster: Any) -> None:
     with Service(lambda _: {"allow": True, "name": "ada", "groups": ["dev"]}) as service:
-        section = service.make_section(verify_tokens=True, group_roles=["dev=a"], timeout="30s", login_timeout="60s")
+        section = service.make_section(
+            verify_tokens=True, group_roles=["dev=a"], timeout="30s", login_timeout="60s"
+        )
         node = make_cluster(1, tls="0", auth_options=[CHEAP], observers=section).one
         enable_auth(node.client)
         session = log_in(node, "ada", "of ada")

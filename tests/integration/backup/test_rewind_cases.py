@@ -16,7 +16,11 @@ def test_the_command_passes_the_shared_cases(make_cluster: Any) -> None:
     node = make_cluster(1, tls="0").one
     for case in CASES:
         with prepare_case(node, case) as prepared:
-            flags = ["--revision", prepared.revision, *(["--missing-only"] if case.get("missing_only") else [])]
+            flags = [
+                "--revision",
+                prepared.revision,
+                *(["--missing-only"] if case.get("missing_only") else []),
+            ]
             with subprocess.Popen(
                 make_ctl_command(node, "rewind", prepared.prefix, *flags),
                 text=True,

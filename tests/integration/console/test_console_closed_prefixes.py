@@ -92,14 +92,20 @@ def node() -> Iterator[Any]:
         add_reader(client, "reader", b"/moved/")
         add_reader(client, "team", b"/team/a/", b"/team/b/")
         for number, prefix in enumerate(("/team/a/", "/team/b/")):
-            run_ctl(cluster.one, "role", "grant-permission", f"team-{number}", "readwrite", prefix, "--prefix")
+            run_ctl(
+                cluster.one, "role", "grant-permission", f"team-{number}", "readwrite", prefix, "--prefix"
+            )
         require_login(client)
         yield cluster.one
 
 
 def list_clients(node: Any, prefix: bytes) -> list[Any]:
-    report = send(node.endpoint, "/v3/keyway/cluster/inspect", {}, fetch_authorization(node.client, "root")).json
-    return next(each for each in report["closed_prefixes"] if each["prefix"] == b64(prefix)).get("clients", [])
+    report = send(
+        node.endpoint, "/v3/keyway/cluster/inspect", {}, fetch_authorization(node.client, "root")
+    ).json
+    return next(each for each in report["closed_prefixes"] if each["prefix"] == b64(prefix)).get(
+        "clients", []
+    )
 
 
 def find_actions(page: Any) -> Any:
@@ -110,7 +116,11 @@ def find_actions(page: Any) -> Any:
 def test_a_rewind_passes_the_shared_cases(page: Any, open_node: Any, case: dict[str, Any]) -> None:
     with prepare_case(open_node, case) as prepared:
         missing = "1" if case.get("missing_only") else ""
-        page.goto(format_url(open_node, prefix=prepared.prefix, tab="rewind", rev=prepared.revision, missing=missing))
+        page.goto(
+            format_url(
+                open_node, prefix=prepared.prefix, tab="rewind", rev=prepared.revision, missing=missing
+            )
+        )
         click(page, "Rewind")
         for name in case.get("close", [])[:1] + case.get("purge", []):
             expect(page.locator(".notice", has_text="left alone")).to_contain_text(prepared.prefix + name)
@@ -139,7 +149,9 @@ def test_an_administrator_sees_the_clients_of_closed_prefixes(page: Any, node: A
     expect(row).to_contain_text("ClosedIn usereader at 127.0.0.1")
     expect(row.get_by_role("cell").last).to_have_text("2")
     click(page, "Cluster", role="link")
-    expect(page.get_by_label("Alarms and findings")).to_contain_text("closed prefix /moved/ to user reader at")
+    expect(page.get_by_label("Alarms and findings")).to_contain_text(
+        "closed prefix /moved/ to user reader at"
+    )
 
     page.goto(format_url(node, prefix="/moved/"))
     expect(page.locator(".detail")).to_contain_text("The prefix /moved/ was closed at revision 5.")

@@ -101,7 +101,10 @@ def test_an_open_page_follows_the_users_roles(page: Any, node: Any) -> None:
 
 def test_quotas_usage_and_users_follow_other_clients(page: Any, node: Any) -> None:
     quota = {"prefix": b"/tenant/", "keys_max": 2}
-    assert send(node.endpoint, "/v3/keyway/quotas/set", quota, fetch_authorization(node.client, "root")).status == 200
+    assert (
+        send(node.endpoint, "/v3/keyway/quotas/set", quota, fetch_authorization(node.client, "root")).status
+        == 200
+    )
     open_as_root(page, format_url(node, "usage", prefix="/tenant/"))
     expect(find_card(page, "Quotas")).to_contain_text("0 of 2")
     for name in ("one", "two"):
@@ -151,7 +154,9 @@ def test_a_save_whose_response_was_lost_is_no_conflict(page: Any, node: Any, sec
 
 def test_a_future_revision_and_an_empty_prefix_are_explained(page: Any, node: Any) -> None:
     open_as_root(page, format_url(node, prefix="/empty/", tab="rewind", rev=999999))
-    expect(page.locator(".detail .notice")).to_have_text(re.compile(r"^Revision 999999 does not exist yet\. [^.]*\.$"))
+    expect(page.locator(".detail .notice")).to_have_text(
+        re.compile(r"^Revision 999999 does not exist yet\. [^.]*\.$")
+    )
     click(page, "Delete all")
     expect(page.get_by_role("alert")).to_contain_text("nothing to delete")
     click(page, "Contents", "link")

@@ -135,8 +135,12 @@ export function hasRight(range, right) {
  * @param {KeyRange} range
  */
 export const mayChange = (range) =>
-  !session.config.read_only && hasRight(range, "WRITE") && hasRight(range, "READ") && listClosedPrefixes(range).length === 0;
+  !session.config.read_only &&
+  hasRight(range, "WRITE") &&
+  hasRight(range, "READ") &&
+  listClosedPrefixes(range).length === 0;
 
 /** @param {Uint8Array} prefix */
 export const mayCreateUnder = (prefix) =>
-  !session.config.read_only && cutToPermissions(toPrefixRange(prefix), "WRITE").some((range) => !isClosedRange(range));
+  !session.config.read_only &&
+  cutToPermissions(toPrefixRange(prefix), "WRITE").some((range) => !isClosedRange(range));

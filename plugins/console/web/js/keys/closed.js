@@ -43,7 +43,12 @@ export function renderClosedNotice(key) {
  */
 export function renderClosedList(text, rules) {
   const unique = [...new Set(rules)];
-  const names = unique.slice(0, NAMED_PREFIXES_MAX).map(({ prefix }, i) => [i > 0 && ", ", renderName(prefix)]);
+  const names = unique
+    .slice(0, NAMED_PREFIXES_MAX)
+    .map(({ prefix }, i) => [i > 0 && ", ", renderName(prefix)]);
   const rest = unique.length - names.length;
-  return unique.length > 0 && renderNotice("neutral", `${text} `, names, rest > 0 && ` and ${formatCount(rest)} more`);
+  return (
+    unique.length > 0 &&
+    renderNotice("neutral", `${text} `, names, rest > 0 && ` and ${formatCount(rest)} more`)
+  );
 }

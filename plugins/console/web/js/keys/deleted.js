@@ -45,11 +45,12 @@ function renderDeletion(prefix, revision, { keys, count, hasOpenKey }, times) {
       count > keys.length && h("div", { class: "muted" }, `and ${formatCount(count - keys.length)} more`),
     ],
     String(revision),
-    hasOpenKey && h(
-      "a",
-      { class: "button small", href, "aria-label": `Preview undo: revision ${revision}` },
-      "Preview undo",
-    ),
+    hasOpenKey &&
+      h(
+        "a",
+        { class: "button small", href, "aria-label": `Preview undo: revision ${revision}` },
+        "Preview undo",
+      ),
   ];
 }
 
@@ -84,7 +85,10 @@ export function showDeleted(container, prefix, ranges, live, signal) {
   function render() {
     const isCut = deletions.size === SHOWN_REVISIONS_MAX;
     // The server does not report the end of a replay, so a count of zero would prove nothing.
-    summary.textContent = total === 0 ? "Deletions since the last compaction" : `${formatPlural(total, "deletion")} since the last compaction.${isCut ? " The newest are shown." : ""}`;
+    summary.textContent =
+      total === 0
+        ? "Deletions since the last compaction"
+        : `${formatPlural(total, "deletion")} since the last compaction.${isCut ? " The newest are shown." : ""}`;
     const rows = [...deletions].map(([revision, deletion]) =>
       renderDeletion(prefix, revision, deletion, times),
     );

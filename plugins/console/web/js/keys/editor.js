@@ -121,7 +121,9 @@ class Editor {
     }
     const { version } = await readKey(key);
     if (!version) return false;
-    const isOwn = this.#unconfirmed.some((each) => areEqual(each.key, key) && areEqual(each.value, version.value));
+    const isOwn = this.#unconfirmed.some(
+      (each) => areEqual(each.key, key) && areEqual(each.value, version.value),
+    );
     if (areEqual(version.value, value)) return isOwn || this.#base !== null;
     return isOwn && this.#write(key, value, version);
   }

@@ -200,7 +200,9 @@ function showFeed(container, prefix, tab, live, signal) {
   container.append(renderClosedList("This view leaves out the closed prefixes:", closed) || "");
   live.element.hidden = ranges.every(isClosedRange);
   if (ranges.length === 0)
-    container.append(renderEmpty("lock", "No permission", "Your roles allow reading no key with this prefix."));
+    container.append(
+      renderEmpty("lock", "No permission", "Your roles allow reading no key with this prefix."),
+    );
   if (live.element.hidden) return;
   if (tab === "changes") showChanges(container, ranges, live, signal);
   else showDeleted(container, prefix, ranges, live, signal);
@@ -224,7 +226,11 @@ export function showPrefix(container, prefix, route, signal) {
   const actions = h("div", { class: "row" });
   const showActions = (isEmpty = false) => {
     const mayDelete = prefix.length > 0 && !isEmpty && mayChange(toPrefixRange(prefix));
-    updateChildren(actions, renderCreateLink(prefix), mayDelete && renderButton("Delete all", remove, { kind: "danger", icon: "trash" }));
+    updateChildren(
+      actions,
+      renderCreateLink(prefix),
+      mayDelete && renderButton("Delete all", remove, { kind: "danger", icon: "trash" }),
+    );
   };
   showActions();
   if (tab) monitor.addEventListener("revision", () => showActions(), { signal });

@@ -128,7 +128,10 @@ function renderScope(text, prefix, route) {
     "p",
     { class: "muted" },
     `${label} that contain this text, ignoring the case of A to Z. `,
-    listOtherCases(text).map((find) => [h("a", { href: formatRoute("keys", { ...parameters, find }) }, "Search for ", renderName(find)), ". "]),
+    listOtherCases(text).map((find) => [
+      h("a", { href: formatRoute("keys", { ...parameters, find }) }, "Search for ", renderName(find)),
+      ". ",
+    ]),
     prefix.length > 0 && ["Only keys under ", renderName(prefix), " are searched. ", everywhere, ". "],
     name !== "keys" &&
       !parameters.secrets && ["Values under secret prefixes are skipped. ", includeSecrets, "."],

@@ -96,7 +96,10 @@ async function renderLease(route, signal) {
     "div",
     { class: "stack" },
     renderPageHeader(title, "The lease deletes its keys when it expires.", revoke),
-    renderClosedList("The lease cannot be revoked, because it has keys in closed prefixes:", keys?.flatMap((key) => findClosedPrefix(key) ?? []) ?? []),
+    renderClosedList(
+      "The lease cannot be revoked, because it has keys in closed prefixes:",
+      keys?.flatMap((key) => findClosedPrefix(key) ?? []) ?? [],
+    ),
     renderStats([
       ["Remaining", formatDuration(lease.remainingSeconds)],
       ["Granted", formatDuration(lease.grantedSeconds)],

@@ -145,25 +145,30 @@ export function showMaintenance(container, _route, signal) {
     backups,
     tasks,
   );
-  followReport(backups, signal, () => {
-    const { current, oldest } = getRevisions();
-    const member = findServingMember();
-    const [size, used] = [Number(member?.status?.dbSize ?? 0), Number(member?.status?.dbSizeInUse ?? 0)];
-    updateChildren(
-      history,
-      renderFacts([
-        ["Current revision", formatCount(current)],
-        ["Oldest revision", formatCount(oldest)],
-      ]),
-    );
-    updateChildren(
-      space,
-      renderFacts([
-        ["Member", member && renderName(getMemberName(member))],
-        ["On disk", formatBytes(size)],
-        ["Free inside the store", formatBytes(Math.max(0, size - used))],
-      ]),
-    );
-    return renderBackups(signal);
-  }, tasks);
+  followReport(
+    backups,
+    signal,
+    () => {
+      const { current, oldest } = getRevisions();
+      const member = findServingMember();
+      const [size, used] = [Number(member?.status?.dbSize ?? 0), Number(member?.status?.dbSizeInUse ?? 0)];
+      updateChildren(
+        history,
+        renderFacts([
+          ["Current revision", formatCount(current)],
+          ["Oldest revision", formatCount(oldest)],
+        ]),
+      );
+      updateChildren(
+        space,
+        renderFacts([
+          ["Member", member && renderName(getMemberName(member))],
+          ["On disk", formatBytes(size)],
+          ["Free inside the store", formatBytes(Math.max(0, size - used))],
+        ]),
+      );
+      return renderBackups(signal);
+    },
+    tasks,
+  );
 }

@@ -218,5 +218,10 @@ export function showUsage(container, route, signal) {
   monitor.addEventListener("report", showClosed, { signal });
   showClosed();
   void repeat(REFRESH_INTERVAL_MS, signal, () => showQuotas(quotas, prefix, signal), REST_FACTOR);
-  void repeat(REFRESH_INTERVAL_MS, signal, async () => void (isContinued || (await measure(createTotals()))), REST_FACTOR);
+  void repeat(
+    REFRESH_INTERVAL_MS,
+    signal,
+    async () => void (isContinued || (await measure(createTotals()))),
+    REST_FACTOR,
+  );
 }

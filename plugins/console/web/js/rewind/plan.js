@@ -94,7 +94,10 @@ export const readRevision = async (prefix) =>
  */
 export async function planRewind(prefix, revision, isMissingOnly, signal) {
   await loadClosedPrefixes(signal);
-  const [ranges, closed] = [cutToOpenRanges(toPrefixRange(prefix)), listClosedPrefixes(toPrefixRange(prefix))];
+  const [ranges, closed] = [
+    cutToOpenRanges(toPrefixRange(prefix)),
+    listClosedPrefixes(toPrefixRange(prefix)),
+  ];
   const [{ versions: earlier }, { versions: current, revision: previewRevision }] = [
     await readRanges(ranges, revision, signal),
     await readRanges(ranges, 0n, signal),
@@ -168,7 +171,8 @@ async function writeSteps(steps, deletions) {
     const response = /** @type {TxnResponse} */ (await write("kv/txn", { compare, success }));
     return response.succeeded ? BigInt(response.header?.revision ?? 0) : "changed";
   } catch (error) {
-    if (!(error instanceof ApiError) || isTransient(error) || error.code === Code.UNAUTHENTICATED) throw error;
+    if (!(error instanceof ApiError) || isTransient(error) || error.code === Code.UNAUTHENTICATED)
+      throw error;
     return error;
   }
 }

@@ -190,7 +190,10 @@ async function hasKubernetesObjects(steps) {
 async function renderPlan(target, plan, onApplied) {
   const { steps, expired, leased, closed } = plan;
   const skipped = [
-    renderClosedList("Closed prefixes are left alone. If one has moved, rewind it in its new cluster:", closed),
+    renderClosedList(
+      "Closed prefixes are left alone. If one has moved, rewind it in its new cluster:",
+      closed,
+    ),
     renderSkipped("These keys are left out, because a client holds them with a live lease:", leased),
     renderSkipped("These keys are left out, because their lease has ended:", expired),
   ];
@@ -273,7 +276,10 @@ async function loadPreview(target, signal, onApplied, onPlanned) {
     if (!hasCode(error, Code.OUT_OF_RANGE)) throw error;
     const newest = await readRevision(target.prefix);
     if (resolved.revision > newest)
-      return renderNotice("warn", `Revision ${resolved.revision} does not exist yet. The store is at revision ${newest}.`);
+      return renderNotice(
+        "warn",
+        `Revision ${resolved.revision} does not exist yet. The store is at revision ${newest}.`,
+      );
     return renderNotice(
       "warn",
       `The store's history does not include revision ${resolved.revision}. `,

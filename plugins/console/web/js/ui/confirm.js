@@ -19,7 +19,8 @@ import { renderButton } from "./widgets.js";
  */
 
 /** @param {string} text */
-const renderWarning = (text) => renderNotice("warn", h("strong", {}, "Nothing was changed yet. "), renderMessage(text));
+const renderWarning = (text) =>
+  renderNotice("warn", h("strong", {}, "Nothing was changed yet. "), renderMessage(text));
 
 /**
  * @param {HTMLElement} form

@@ -35,6 +35,9 @@ const offerRetry = (container, token, error) =>
     const retry = renderButton("Try again", () => resolve(endToken(container, token)), { kind: "primary" });
     const skip = renderButton("Continue anyway", () => resolve("The token may stay valid until it expires."));
     const actions = h("div", { class: "row" }, retry, skip);
-    setChildren(container, renderEmpty("alert", "The token may still be valid", describeError(error), actions));
+    setChildren(
+      container,
+      renderEmpty("alert", "The token may still be valid", describeError(error), actions),
+    );
     retry.focus();
   });
