@@ -20,7 +20,7 @@ struct HelpGroup {
 };
 // A top-level command that no group names is listed under "Other commands".
 constexpr HelpGroup kHelpGroups[] = {
-    {"Key", "get put del ls find watch txn lease lock elect"},
+    {"Key", "get put del ls find diff history watch txn lease lock elect"},
     {"Diagnosis", "doctor endpoint events top usage console check support-bundle"},
     {"Cluster", "cluster member move-leader site settings reload"},
     {"Backup", "snapshot restore rewind hashkv make-mirror"},
@@ -103,6 +103,8 @@ std::string Command::HelpText() const {
   if (!flags.empty()) out += " [flags]";
   out += "\n";
   if (!explanation_.empty()) out += "\n" + explanation_ + "\n";
+  if (can_run() && output() == Output::kResult) out += "\nThe result is changed, unchanged or not applied.\n";
+  if (can_run() && output() == Output::kText) out += "\nThe command has no JSON output.\n";
   std::map<std::string, std::string> lines;
   for (const auto& command : commands_) {
     if (command->help_.empty()) continue;  // A command without help is hidden.

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "offline/restore_report.h"
 
+#include <algorithm>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "backup/read/point_in_time.h"
 #include "cli/etcd_names.h"
+#include "offline/backup_contents.h"
 #include "output/json.h"
 #include "output/output.h"
 #include "output/quoting.h"
@@ -19,10 +21,10 @@ void AddRestoreSource(const FoundBackup& found, Json* json) {
   if (found.maybe_chain == nullptr) return;
   (*json)["time"] = FormatPointInTime(found.state->point().time_ms);
   (*json)["kind"] = GetKindName(found.maybe_chain->kind);
-  (*json)["fullBackup"] = found.state->first_path();
+  (*json)["full_backup"] = found.state->first_path();
   if (found.GetCluster() == 0) return;
-  (*json)["sourceClusterId"] = HexId(found.GetCluster());
-  (*json)["sourceHistoryId"] = HexId(found.GetHistory());
+  (*json)["source_cluster_id"] = HexId(found.GetCluster());
+  (*json)["source_history_id"] = HexId(found.GetHistory());
 }
 
 // Returns the lines that name the backup that was chosen from a folder.
@@ -41,10 +43,18 @@ size_t CountBucketItems(const BackupState& state, std::string_view bucket) {
   return items;
 }
 
+// Returns 0 if no lease is restored.
+uint64_t FindLongestLeaseTtl(const BackupState& state, const PrefixCopy* maybe_copy) {
+  uint64_t longest_s = 0;
+  for (const protocol::Lease& lease : ListRestoredLeases(state, maybe_copy))
+    longest_s = std::max(longest_s, lease.ttl_s);
+  return longest_s;
+}
+
 bool HasAuthentication(const BackupState& state) {
   bool has_auth = false;
   state.Visit("auth", [&](std::string_view key, std::string_view value) {
-    has_auth |= key == "authEnabled" && value == "\1";
+    has_auth |= key == "auth_enabled" && value == "\1";
   });
   return has_auth;
 }
@@ -77,11 +87,11 @@ void AddPrefixCopy(const PrefixCopy* maybe_copy, const BackupState& state, Json*
   if (maybe_copy == nullptr) return;
   (*json)["keys"] = maybe_copy->checksum.count();
   (*json)["checksum"] = maybe_copy->checksum.FormatHex();
-  (*json)["sourceRevision"] = state.revision();
+  (*json)["source_revision"] = state.revision();
   (*json)["leases"] = maybe_copy->leases.size();
-  (*json)["provenComplete"] = maybe_copy->unproven_prefixes.empty();
-  (*json)["keptRules"] = ListCopyRules(*maybe_copy, true);
-  (*json)["droppedRules"] = ListCopyRules(*maybe_copy, false);
+  (*json)["proven_complete"] = maybe_copy->unproven_prefixes.empty();
+  (*json)["kept_rules"] = ListCopyRules(*maybe_copy, true);
+  (*json)["dropped_rules"] = ListCopyRules(*maybe_copy, false);
 }
 
 // Returns lines that each start with a newline.
@@ -109,11 +119,13 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
                    const FoundBackup& found, const protocol::Restored& restored) {
   const int64_t revision = found.state->revision();
   const std::string cluster = HexId(restored.cluster_id);
+  const uint64_t ttl_s = FindLongestLeaseTtl(*found.state, maybe_copy);
   if (context.flags.is_json()) {
     Json json = {{"revision", revision + flags.bump},
-                 {"sourceRevision", revision},
-                 {"clusterId", cluster},
+                 {"source_revision", revision},
+                 {"cluster_id", cluster},
                  {"voters", restored.voters}};
+    json["longest_lease_ttl_s"] = ttl_s;
     AddRestoreSource(found, &json);
     AddPrefixCopy(maybe_copy, *found.state, &json);
     return PrintJson(json);
@@ -133,6 +145,7 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Pref
   if (maybe_copy != nullptr) same += " and the same prefixes";
   text += "." + DescribeRestoreSource(found);
   if (maybe_copy != nullptr) text += DescribePrefixCopy(*maybe_copy, *found.state);
+  if (ttl_s != 0) text += "\n" + DescribeRestoredLeases(ttl_s, !flags.ends_sessions);
   text +=
       "\nCluster ID: " + cluster + "\nVoters: " + voters + "\nRestore " + same +
       " on every voter before you start any of them, and check that all print this cluster ID. Set [cluster] "
@@ -157,14 +170,16 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
   BackupState& state = *found->state;
   const auto count = [&state](std::string_view bucket) { return CountBucketItems(state, bucket); };
   const bool has_auth = HasAuthentication(state);
+  const uint64_t ttl_s = FindLongestLeaseTtl(state, maybe_copy);
   if (context.flags.is_json()) {
     // Scripts read from this how far a backup reaches, so it includes only a bump that a flag has asked for.
-    Json json = {{"dryRun", true},
+    Json json = {{"dry_run", true},
                  {"revision", state.revision() + (flags.is_bump_default ? 0 : flags.bump)},
                  {"keys", maybe_copy == nullptr ? state.GetKeys().size() : 0},
                  {"leases", count("lease")},
                  {"users", count("authUsers")},
-                 {"authEnabled", has_auth}};
+                 {"auth_enabled", has_auth}};
+    json["longest_lease_ttl_s"] = ttl_s;
     AddRestoreSource(*found, &json);
     AddPrefixCopy(maybe_copy, state, &json);
     return PrintJson(json);
@@ -182,6 +197,7 @@ void ReportDryRun(const Context& context, const RestoreFlags& flags, const Prefi
             ", leases: " + std::to_string(count("lease")) + ", users: " + std::to_string(count("authUsers")) +
             ", authentication: " + (has_auth ? "on" : "off");
   }
+  if (ttl_s != 0) text += "\n" + DescribeRestoredLeases(ttl_s, !flags.ends_sessions);
   PrintLine(text + "\nThis was a dry run. Nothing was written.");
 }
 

@@ -17,8 +17,11 @@
 #include "cluster/cluster_version.h"
 #include "commands.h"
 #include "keyway/features.h"
+#include "offline/backup_contents.h"
 #include "offline/master_keys.h"
 #include "output/quoting.h"
+#include "output/result.h"
+#include "output/show.h"
 #include "restore/preflight.h"
 #include "restore/restore_plan.h"
 #include "restore/undo.h"
@@ -171,6 +174,8 @@ class Restorer {
       Say(CountKeys(count) +
           " with a live lease will stay until that lease expires, because a client may rely on it, as on a "
           "lock.");
+    if (plan_.longest_lease_ttl_s() != 0)
+      Say(DescribeRestoredLeases(plan_.longest_lease_ttl_s(), /*can_be_renewed=*/false));
     if (keeps_auth)
       Say("Authentication stays enabled, although the backup has none. `keywayctl auth disable` changes "
           "that.");
@@ -257,13 +262,14 @@ class Restorer {
   }
 
   Fault Report(bool is_changed) {
+    RecordChange(is_changed);
     if (!client_.context().flags.is_json()) return {};
     PrintJson({{"revision", source_.state().revision()},
-               {"changed", is_changed},
                {"planned", FormatCountsJson(plan_.compared().changes.counts())},
                {"written", FormatCountsJson(run_.written())},
                {"unchanged", plan_.compared().unchanged_keys},
                {"live_leases", plan_.compared().changes.counts()[KeyChange::kLeased]},
+               {"longest_lease_ttl_s", plan_.longest_lease_ttl_s()},
                {"other_changes", differences_.size()},
                {"undo", undo_command_}});
     return {};
@@ -282,7 +288,7 @@ class Restorer {
 
 Fault ReportOutcome(const Context& context, bool is_changed, const std::string& line) {
   SayLine(context, line);
-  if (context.flags.is_json()) PrintJson({{"changed", is_changed}});
+  RecordChange(is_changed);
   return {};
 }
 
@@ -379,6 +385,7 @@ void AddOnlineRestoreCommand(Command* root, const Context* context) {
   Command* const command = flags->command =
       root->Add("restore <directory | file> [increments]", "Return the running cluster to a backup",
                 [=](const Arguments& words) { return RunOnlineRestore(*context, *flags, words); });
+  command->SetOutput(Command::Output::kResult);
   command->Explain(
       "It shows the differences, asks, and then writes only those. Keys, users, roles, settings, quotas and "
       "limits return.\n"
