@@ -16,7 +16,6 @@ from harness.webhook import Service
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("keyway_only")]
 
 INVALID = "etcdserver: invalid auth token"
-CHEAP = "bcrypt_cost = 4"
 
 
 def log_out(node: Any, token: str) -> Reply:
@@ -32,7 +31,7 @@ def is_refused(node: Any, token: str) -> bool:
 
 
 def test_only_that_token_ends_on_every_member_and_stays_ended(make_cluster: Any) -> None:
-    cluster = make_cluster(3, tls="0", auth_options=[CHEAP, 'token_ttl = "30s"'])
+    cluster = make_cluster(3, tls="0", auth_options=['token_ttl = "30s"'])
     first, second, absent = cluster
     enable_auth(first.client)
     ended = log_in(first, "alice", "of alice")
@@ -63,7 +62,7 @@ def test_only_that_token_ends_on_every_member_and_stays_ended(make_cluster: Any)
 def test_a_jwt_cannot_be_ended(make_cluster: Any, tmp_path: Path) -> None:
     (tmp_path / "secret").write_text("s" * 32)
     options = ['tokens = "jwt"', 'jwt_method = "HS256"', f'jwt_private_key_file = "{tmp_path / "secret"}"']
-    node = make_cluster(1, tls="0", auth_options=[CHEAP, *options]).one
+    node = make_cluster(1, tls="0", auth_options=options).one
     enable_auth(node.client)
     token = log_in(node, "alice", "of alice")
     reply = log_out(node, token)
@@ -74,9 +73,9 @@ def test_a_jwt_cannot_be_ended(make_cluster: Any, tmp_path: Path) -> None:
 def test_a_login_plugins_session_ends_but_an_external_token_does_not(make_cluster: Any) -> None:
     with Service(lambda _: {"allow": True, "name": "ada", "groups": ["dev"]}) as service:
         section = service.make_section(
-            verify_tokens=True, group_roles=["dev=a"], timeout="30s", login_timeout="60s"
+            verify_tokens=True, group_roles=["dev=a"], timeout="5s", login_timeout="60s"
         )
-        node = make_cluster(1, tls="0", auth_options=[CHEAP], observers=section).one
+        node = make_cluster(1, tls="0", observers=section).one
         enable_auth(node.client)
         session = log_in(node, "ada", "of ada")
         put(node, session)
@@ -89,7 +88,7 @@ def test_a_login_plugins_session_ends_but_an_external_token_does_not(make_cluste
 
 
 def test_the_logouts_of_a_user_are_limited_until_their_tokens_have_expired(make_cluster: Any) -> None:
-    cluster = make_cluster(1, start=False, tls="0", auth_options=[CHEAP])
+    cluster = make_cluster(1, start=False, tls="0")
     clock = WallClock(cluster.one)
     node = cluster.start().one
     enable_auth(node.client)
