@@ -94,6 +94,7 @@ def test_the_logouts_of_a_user_are_limited_until_their_tokens_have_expired(make_
     enable_auth(node.client)
     for _ in range(512):
         assert log_out(node, log_in(node, "alice", "of alice")).json["is_ended"]
+        clock.advance(1)  # A token contains the time of its login.
     assert "at most 512" in log_out(node, log_in(node, "alice", "of alice")).json["message"]
     assert log_out(node, log_in(node, "root", "of root")).json["is_ended"]
     clock.advance(2 * 86_400)
