@@ -133,11 +133,13 @@ def test_a_purge_needs_a_current_copy(source: Any, make_target: Factory, tmp_pat
         ctl("compaction", deleted.header.revision, node=target)
 
     fill(source)
-    source.client.put(b"/pods/only/a", b"v")
+    for key in (b"/pods/only/a", b"/pods/z"):
+        source.client.put(key, b"v")
     ctl("prefix", "close", PODS, node=source)
     outdated = copy("outdated", COPY)
     ctl("prefix", "reopen", PODS, "--yes", node=source)
     source.client.put(b"/pods/a", b"late")
+    source.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"/pods/z"))
     unproven = copy("unproven", "--prefix=/podsets/", STOPPED)
     ctl("prefix", "close", PODS, "/podsets/", node=source)
     partial, current = copy("partial", "--prefix=/pods/only/"), copy("current", COPY)
@@ -145,10 +147,10 @@ def test_a_purge_needs_a_current_copy(source: Any, make_target: Factory, tmp_pat
     assert "--no-copy" in run_ctl(source, "prefix", "purge", PODS, "--yes", code=BAD_ARGUMENTS).stderr
     assert "closed at --target too" in purge(source)
     assert "has no key under it" in purge(unproven)
-    assert "2 of 3 keys are missing or differ" in purge(partial)
-    assert "1 of 3 keys are missing or differ on the target, such as /pods/a" in purge(outdated)
+    assert "such as /pods/a (2 in all)" in purge(partial)
+    assert "has outdated ones, such as /pods/a (2 in all)" in purge(outdated)
     use(outdated)
-    assert "2 of 3 keys" in purge(outdated)
+    assert "(3 in all)" in purge(outdated)
     current.kill()
     assert "cannot read from the target" in purge(current, code=2)
     assert f"{PODS}, closed" in ctl("prefix", "list", "-w", "simple", node=source)

@@ -426,6 +426,40 @@ def test_the_install_script_reports_its_result_and_the_need_for_a_restart(admin)
     assert install() == ["Result: unchanged"]
 
 
+@pytest.mark.slow
+def test_the_install_script_notices_values_that_change_places(admin):
+    shared = admin.folder / "keyway-cluster/shared.toml"
+    admin.check("keywayctl cluster init 10.0.0.1")
+    text = shared.read_text()
+    section = """[[auth]]\nplugin = "auth-oidc"\nissuer = "https://{}.invalid"\naudiences = ["a"]\ngroup_roles = [\n"{}",\n]\n"""
+
+    for roles in (("ops=root", "ops=readers"), ("ops=readers", "ops=root")):
+        shared.write_text(text + "".join(map(section.format, ("one", "two"), roles)))
+        assert admin.check(f"keywayctl cluster update; {INSTALL}").endswith("Result: changed\n")
+        assert [each["group_roles"][0] for each in read_installed(admin)["auth"][2:]] == list(roles)
+
+
+@pytest.mark.slow
+def test_the_install_script_finishes_an_installation_and_never_loses_a_revocation(admin):
+    systemctl = admin.folder / "bin/systemctl"
+    working = systemctl.read_text()
+    systemctl.write_text(working + '[ "$1" != enable ]\n')
+    admin.check("keywayctl cluster init 10.0.0.1; keywayctl cluster add-client app")
+    assert admin.run(INSTALL).stdout.endswith("Result: not applied\n")
+    systemctl.write_text(working)
+    assert "Started" in admin.check(INSTALL) and "Started" not in admin.check(INSTALL)
+
+    admin.check(f"cp keyway-cluster/members/10.0.0.1/install.sh old.sh; keywayctl cluster revoke app; {INSTALL}")
+    files = read_files(admin.host(1) / "etc")
+    assert "could undo a revocation" in admin.run("ssh root@10.0.0.1 sh < old.sh").stdout
+    assert read_files(admin.host(1) / "etc") == files
+
+    config = admin.host(1) / "etc/keyway.toml"
+    config.write_text(config.read_text().replace("\ncrl_file", "\n# crl_file"))
+    done = admin.run(INSTALL)
+    assert done.returncode == 1 and "revocations and rotations miss this member" in done.stdout
+
+
 def test_each_command_can_be_repeated(admin):
     def run(command):
         return json.loads(admin.check(f"keywayctl cluster {command} -w json 2> /dev/null"))

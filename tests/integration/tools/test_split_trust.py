@@ -78,7 +78,9 @@ def test_trust_follows_a_chain_of_splits_in_one_direction(admin):
 
     assert "third/members" in admin.check("keywayctl cluster revoke --dir source app")
     assert not accepts(admin, "target", app) and not accepts(admin, "third", app)
-    admin.check("keywayctl cluster update --dir source --unlink target")
+    assert "has no link" in refuse(admin, "keywayctl cluster update --dir source --unlink typo")
+    unlink = "keywayctl cluster update --dir source --unlink target"
+    assert "third/members" in admin.check(unlink) and admin.check(unlink).endswith("Result: unchanged\n")
     assert not accepts(admin, "third", "source/clients/root") and accepts(admin, "third", "target/clients/root")
 
 
@@ -132,7 +134,8 @@ def test_a_rotation_refuses_files_and_members_that_it_cannot_account_for(admin):
     )
     shared.write_text(text.replace("@TLS_FILES@", options.replace("tls/client-c", "own-c")))
 
-    assert "own-ca.pem" in refuse(admin, "keywayctl cluster rotate-ca --dir source --step 1")
+    refusal = refuse(admin, "keywayctl cluster rotate-ca --dir source --step 1")
+    assert "own-ca.pem" in refusal and "own-crl.pem" in refusal
     assert "own-crl.pem" in refuse(admin, "keywayctl cluster revoke --dir source app")
 
     shared.write_text(text.replace("@TLS_FILES@", options))

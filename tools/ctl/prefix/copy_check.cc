@@ -53,8 +53,8 @@ class CopyCheck {
                     first.unexplained == 0)
       return {};
     return {kError,
-            std::format("{} of {} keys are missing or differ on the target, such as {}. {}", now.unexplained,
-                        out->same + out->changed + out->deleted, QuoteForTerminal(now.example),
+            std::format("the target lacks keys or has outdated ones, such as {} ({} in all). {}",
+                        QuoteForTerminal(now.example), now.unexplained,
                         history_.empty()
                             ? "The target was not restored from this cluster with --prefix"
                             : "Nothing shows that the target got them after the prefix was last closed")};
@@ -86,6 +86,13 @@ class CopyCheck {
     return false;
   }
 
+  // Returns whether a key that the source lacks came with the copy, so that the source has deleted it since. Leases also
+  // expire in a closed prefix.
+  [[nodiscard]] bool IsLeftOver(const mvccpb::KeyValue& copy) const {
+    return !history_.empty() && copy.create_revision() <= history_.front().start_revision &&
+           copy.lease() == 0 && !WasCopied(copy.key());
+  }
+
   // Compares the source's keys with those of the target at `revision`, or with its newest ones for 0.
   Fault Compare(int64_t revision, Pass* pass) {
     KeyPages originals(source_, prefix_, 0, /*keys_only=*/false, kComparedPageKeysMax);
@@ -97,10 +104,12 @@ class CopyCheck {
     Progress progress(ProgressUnit::kKeys);
     for (uint64_t count = 1;; ++count) {
       if (Fault fault = originals.ReadNext(&original); fault.code != kOk) return fault;
-      if (!original.key().starts_with(prefix_)) return {};
-      while (!copy.key().empty() && copy.key() < original.key()) {
+      const bool is_end = !original.key().starts_with(prefix_);
+      while (!copy.key().empty() && (is_end || copy.key() < original.key())) {
+        if (IsLeftOver(copy) && pass->unexplained++ == 0) pass->example = copy.key();
         if (const Fault fault = copies.ReadNext(&copy); fault.code != kOk) return BlameTarget(fault);
       }
+      if (is_end) return {};
       pass->has_unleased_key |= original.lease() == 0;
       const bool is_present = copy.key() == original.key();
       if (is_present && copy.value() == original.value()) {
@@ -109,6 +118,8 @@ class CopyCheck {
         ++(is_present ? pass->counts.changed : pass->counts.deleted);
         if (!WasCopied(original.key()) && pass->unexplained++ == 0) pass->example = original.key();
       }
+      if (const Fault fault = is_present ? copies.ReadNext(&copy) : Fault(); fault.code != kOk)
+        return BlameTarget(fault);
       progress.Report("comparing", count);
     }
   }

@@ -120,8 +120,9 @@ int CheckRotationReachesAllFiles(LinkedClusters* clusters) {
   for (const OpenCluster* const cluster : clusters->ListOwnAndTargets()) {
     const std::string fault =
         cluster == &clusters->own()
-            ? ExplainOwnTlsOptions(cluster->state, {"ca_file", "peer_ca_file", "peer_cert_file"})
-            : ExplainOwnTlsOptions(cluster->state, {"ca_file"});
+            ? ExplainOwnTlsOptions(cluster->state,
+                                   {"ca_file", "crl_file", "peer_ca_file", "peer_crl_file", "peer_cert_file"})
+            : ExplainOwnTlsOptions(cluster->state, {"ca_file", "crl_file"});
     if (fault.empty()) continue;
     return Fail(
         kError,
@@ -152,7 +153,7 @@ int RunClusterRotateCa(const Context& context, const RotationFlags& flags, const
   }
   clusters.Save();
   PrintLine(kRotationTexts[state.GetRotationStep() - 1]);
-  PrintInstallCommandsWithTargets(&clusters);
+  PrintInstallCommands(clusters.ListOwnAndTargets());
   for (const OpenCluster& cluster : clusters.all()) {
     if (&cluster != &clusters.own() && cluster.has_changed)
       PrintLine("The clients in " + cluster.FormatPath("clients") + " need their new ca.pem too.");

@@ -36,6 +36,7 @@ struct TrustBundle {
     crls += other.crls;
     return *this;
   }
+  friend bool operator==(const TrustBundle&, const TrustBundle&) = default;
 
   std::string cas, crls;
 };

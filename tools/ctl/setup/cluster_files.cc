@@ -236,6 +236,7 @@ RenderedFiles RenderMemberFiles(const ClusterState& state, const std::string& na
                                {"MEMBERS", QuoteLinesForShell(RenderMemberList(state, name))},
                                {"STANDBYS", QuoteLinesForShell(RenderStandbyOption(state, name))},
                                {"UNLISTED_NAMES", QuoteForShell(Joined(ListUnlistedNames(state, name), " "))},
+                               {"TRUST_VERSION", std::to_string(state.trust_version)},
                                {"AWAITS_RESTORE", state.restored_members.contains(name) ? "yes" : "''"},
                                {"CONFIG", QuoteLinesForShell(config)},
                                {"PUT_TLS_FILES", Joined(puts, "\n  ")}});

@@ -23,7 +23,8 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterLink, path, is_file, trust)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterState, format, token, config_dir, data_dir, client_port, peer_port,
                                    days, cas, signing_ca, crl_number, holders, revoked, probe_port,
                                    read_replicas, has_shared_file, primary_site, sites, leader_priorities,
-                                   storage_engine, has_finished_rotation, source, targets, restored_members)
+                                   storage_engine, has_finished_rotation, source, targets, restored_members,
+                                   ended_links, trust_version)
 
 namespace {
 
@@ -96,6 +97,8 @@ ClusterState ClusterState::Parse(const std::string& json) {
   document.emplace("has_finished_rotation", false);
   document.emplace("source", ClusterLink());
   document.emplace("targets", nlohmann::json::array());
+  document.emplace("ended_links", nlohmann::json::array());
+  document.emplace("trust_version", 0);
   document.emplace("restored_members", nlohmann::json::array());
   auto state = document.get<ClusterState>();
   if (state.signing_ca >= state.cas.size()) throw std::runtime_error("it has no CA");

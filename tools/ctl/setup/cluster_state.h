@@ -76,6 +76,9 @@ struct ClusterState {
   bool has_finished_rotation = false;
   ClusterLink source;
   std::vector<ClusterLink> targets;
+  std::set<std::string> ended_links;  // Their paths tell a repeated --unlink from a mistyped one.
+  // It grows with each change of the CAs and CRLs, so that an older install script cannot undo a revocation.
+  int64_t trust_version = 0;
   // The first members of a split's target. Their scripts do not start them.
   std::set<std::string> restored_members;
 

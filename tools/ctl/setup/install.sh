@@ -31,12 +31,17 @@ standbys=@STANDBYS@
 shared_config=@CONFIG@
 # It is not empty for the first members of a split's target, which must not start before their restore.
 awaits_restore=@AWAITS_RESTORE@
+# It grows with each change of the CAs and CRLs.
+trust_version=@TRUST_VERSION@
 
 config=$config_dir/keyway.toml
 # The last shared settings that this machine had. A difference from this file is a local edit.
 baseline=$config_dir/keyway.toml.shared
 # The run of the service that has older settings than keyway.toml.
 outdated_run=$config_dir/keyway.toml.restart
+# It exists until a new member has been enabled and started.
+unfinished=$config_dir/keyway.toml.unfinished
+version_file=$config_dir/tls/version
 result=unchanged
 unapplied=
 invalid_settings_hint="Follow the advice above, copy a missing file to this machine, install a missing plugin's \
@@ -190,13 +195,16 @@ print_with_own_store() {
   fi
 }
 
-# Prints the configuration $1 for a comparison: each setting after its section, sorted, and without comment lines.
+# Prints the configuration $1 for a comparison: each setting on one line after its section, sorted, and without comment
+# lines. Sections of the same name are numbered.
 list_settings() {
   printf '%s\n' "$1" | awk '
     { sub(/^[ \t]+/, ""); sub(/[ \t\r]+$/, "") }
     /^(#|$)/ { next }
-    /^\[/ { section = $1; print section; next }
-    { print section " " $0 }' | LC_ALL=C sort
+    /^\[+[A-Za-z]/ { section = $1 (seen[$1]++ ? "#" seen[$1] : ""); printf "\n%s", section; next }
+    /^[-A-Za-z0-9_.]+[ \t]*=|^"[^"]*"[ \t]*=/ { printf "\n%s %s", section, $0; next }
+    { printf " %s", $0 }
+    END { print "" }' | LC_ALL=C sort
 }
 
 have_same_settings() { [ "$(list_settings "$1")" = "$(list_settings "$2")" ]; }
@@ -206,6 +214,11 @@ has_changes() {
   { list_settings "$1" | sed 's/^/1 /'; list_settings "$2" | sed 's/^/2 /'; list_settings "$3" | sed 's/^/3 /'; } | awk '
     { setting = substr($0, 3); has[$1, setting] = 1; all[setting] = 1 }
     END { for (setting in all) if (has[1, setting] != has[2, setting] && has[2, setting] != has[3, setting]) exit 1 }'
+}
+
+# Prints the options of the configuration $1 that name the CAs, the CRLs and the peer certificate.
+list_trust_files() {
+  printf '%s\n' "$1" | sed 's/#.*//' | tr -d " \t\r\"'" | grep -E '^((peer_)?(ca|crl)|peer_cert)_file=' | LC_ALL=C sort
 }
 
 report_edits() {
@@ -251,7 +264,9 @@ Also set this option in [cluster]: $standbys}"
       echo "Updated the site and role. To apply them, restart one member at a time: systemctl restart keyway"
     fi
     report_edits
-    if [ -n "$earlier" ] && has_changes "$(print_with_own_store "$earlier")" "$wanted" "$current"; then
+    if [ "$(list_trust_files "$current")" != "$(list_trust_files "$wanted")" ]; then
+      unapplied="the edits name other CAs, CRLs or peer certificates, so revocations and rotations miss this member."
+    elif [ -n "$earlier" ] && has_changes "$(print_with_own_store "$earlier")" "$wanted" "$current"; then
       replace "$baseline" "$shared_config"
     else
       unapplied="the new shared settings were not installed, because they would discard these edits."
@@ -368,6 +383,20 @@ report_stopped_service() {
     "Start it with: systemctl start keyway"
 }
 
+start_new_member() {
+  result=changed
+  rm -f "$outdated_run"
+  systemctl enable --quiet keyway
+  if [ -n "$awaits_restore" ]; then
+    printf 'Installed the member %s.\n' "$name"
+    report_stopped_service
+  else
+    systemctl start --no-block keyway
+    printf 'Started the member %s.\n' "$name"
+  fi
+  rm "$unfinished"
+}
+
 install_member() {
   trap 'report_result $?' EXIT
   option=${1:-}
@@ -390,26 +419,29 @@ install_member() {
     fi
     set_old_files_aside
   fi
+  if [ -z "$is_new" ] && [ -s "$version_file" ] && [ "$(cat "$version_file")" -gt "$trust_version" ]; then
+    fail "this script is older than the installed CAs and CRLs, and could undo a revocation. Nothing was changed. Use the" \
+      "current script. If you have restored the cluster's directory from a backup, repeat its later revocations, and" \
+      "delete $version_file."
+  fi
   (umask 022 && mkdir -p "$config_dir/tls")
+  replace "$version_file" "$trust_version"
   put_tls_files "$config_dir"
   if [ -z "$is_new" ]; then
     [ "$result" = unchanged ] || printf 'Updated the certificates of %s.\n' "$name"
     update_config
-    systemctl is-active --quiet keyway || report_stopped_service
+    if [ -e "$unfinished" ]; then
+      start_new_member
+    else
+      systemctl is-active --quiet keyway || report_stopped_service
+    fi
     [ -z "$unapplied" ] || fail "$unapplied"
     return
   fi
+  replace "$unfinished" ""
   put_config "$shared_config" || fail "the member was not started. $invalid_settings_hint"
   replace "$baseline" "$shared_config"
-  rm -f "$outdated_run"
-  systemctl enable --quiet keyway
-  if [ -n "$awaits_restore" ]; then
-    printf 'Installed the member %s.\n' "$name"
-    report_stopped_service
-    return
-  fi
-  systemctl start --no-block keyway
-  printf 'Started the member %s.\n' "$name"
+  start_new_member
 }
 
 install_member "$@"

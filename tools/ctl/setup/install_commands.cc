@@ -27,10 +27,9 @@ void PrintInstallCommands(const OpenCluster& cluster, const std::vector<std::str
   AddToResult({{"install", list}});
 }
 
-void PrintInstallCommandsWithTargets(LinkedClusters* clusters) {
+void PrintInstallCommands(const std::vector<const OpenCluster*>& clusters) {
   Json list = Json::array();
-  for (const OpenCluster* const cluster : clusters->ListOwnAndTargets())
-    ListInstallCommands(*cluster, {}, &list);
+  for (const OpenCluster* const cluster : clusters) ListInstallCommands(*cluster, {}, &list);
   AddToResult({{"install", list}});
 }
 

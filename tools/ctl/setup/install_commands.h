@@ -11,7 +11,7 @@ namespace keyway::ctl {
 // Prints the install commands of the members in `names`, or of all members if `names` is empty. It also adds them to the
 // JSON result, as the list "install".
 void PrintInstallCommands(const OpenCluster& cluster, const std::vector<std::string>& names = {});
-// Prints those of all members of the own cluster and of its targets.
-void PrintInstallCommandsWithTargets(LinkedClusters* clusters);
+// Prints those of all members of these clusters.
+void PrintInstallCommands(const std::vector<const OpenCluster*>& clusters);
 
 }  // namespace keyway::ctl

@@ -7,6 +7,7 @@
 #include <format>
 #include <stdexcept>
 #include <string_view>
+#include <utility>
 
 #include "keyway/text_file.hpp"
 #include "output/output.h"
@@ -66,6 +67,7 @@ OpenCluster::OpenCluster(const std::filesystem::path& directory_path, ClusterDir
   if (!ClusterDirectory::HasCluster(path)) return;
   state = directory.Load();
   directory.LoadSharedSettings(&state);
+  versioned_trust = state.CollectClientTrust();
 }
 
 std::string OpenCluster::FormatPath(const std::string& relative) const {
@@ -163,7 +165,9 @@ bool LinkedClusters::Unlink(const std::string& path) {
                          [&](const ClusterLink& link) { return LeadsTo(*cluster, link, other); }) != 0 ||
            is_source;
   };
-  if (!cut(&own(), path)) return false;
+  const std::string relative = MakeLink(own(), path).path;
+  if (!cut(&own(), path)) return own().state.ended_links.contains(relative);
+  own().state.ended_links.insert(relative);
   if (OpenCluster* const other = Find(path)) cut(other, own().path);
   OpenLinks();
   return true;
@@ -190,7 +194,9 @@ std::vector<ClusterDirectory::Files> LinkedClusters::Render() {
     if (FindSource(cluster) == nullptr) PassTrustDown(&cluster);
   }
   std::vector<ClusterDirectory::Files> files;
-  for (const OpenCluster& cluster : clusters_) {
+  for (OpenCluster& cluster : clusters_) {
+    const TrustBundle trust = cluster.state.CollectClientTrust();
+    if (std::exchange(cluster.versioned_trust, trust) != trust) ++cluster.state.trust_version;
     try {
       files.push_back(cluster.directory.Render(cluster.state));
     } catch (const std::runtime_error& error) {

@@ -23,6 +23,7 @@ struct OpenCluster {
   const std::filesystem::path path;  // As the operator would write it.
   const ClusterDirectory directory;
   ClusterState state;
+  TrustBundle versioned_trust;  // The CAs and CRLs that state.trust_version stands for.
   // The linked directories that do not exist, or that do not link back.
   std::vector<std::string> missing_targets;
   std::string missing_source;
@@ -42,7 +43,7 @@ class LinkedClusters {
 
   // Makes the own cluster a target of the directory or PEM file `path`. Returns the source, or null for a file.
   const OpenCluster* LinkSource(const std::string& path);
-  // Ends the link with a source or a target. Returns false if there is none at `path`.
+  // Ends the link with a source or a target. Returns false if there never was one at `path`.
   bool Unlink(const std::string& path);
 
   // Fails if Save() could not render the files.

@@ -62,7 +62,8 @@ int RemoveDeadMember(const Context& context, const ClusterState& state, const st
                                     kLostMajorityPage));
   // Every member accepts the older CA of a rotation.
   const RootLogin login(context, state.cas.front().client, ListOwnServerCas(state));
-  const std::string peer_url = FormatHostUrl(state.holders.at(name).hosts.front(), state.peer_port);
+  const std::string peer_url =
+      state.IsRevoked(name) ? "" : FormatHostUrl(state.holders.at(name).hosts.front(), state.peer_port);
   Client client(login.context(), endpoints);
   const Deadline deadline = client.Timeout();
   while (true) {
@@ -101,7 +102,10 @@ int RunClusterReplaceHost(const Context& context, const std::string& directory, 
     return state.holders.contains(member) && state.holders.at(member).hosts == replacement.hosts;
   };
   const bool keeps_name = !replacement.has_own_name || replacement.name == name;
-  if (!(keeps_name && has_new_host(name)) && !(state.IsRevoked(name) && has_new_host(replacement.name))) {
+  if (state.IsRevoked(name) && has_new_host(replacement.name)) {
+    // `revoke` and `add-host` leave the same files, but do not remove the member.
+    if (const int code = RemoveDeadMember(context, state, name); code != kOk) return code;
+  } else if (!keeps_name || !has_new_host(name)) {
     const ClusterState before = state;
     const CertificateHolder& old = before.GetHolder(name);
     if (!old.is_member()) return Fail(kBadArguments, name + " is a client, and not a member");

@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <format>
 #include <memory>
+#include <ranges>
 #include <string>
 
 #include "output/output.h"
@@ -54,7 +55,8 @@ int RunClusterUpdate(const SetupFlags& flags, const Arguments& arguments) {
   if (!flags.primary_site.empty()) own.state.SetPrimarySite(flags.primary_site);
   for (const std::string& priority : flags.leader_priorities) own.state.SetLeaderPriority(priority);
   if (!flags.unlink.empty() && !clusters.Unlink(flags.unlink))
-    WarnAboutSetup(std::format("{} has no link to {}.", flags.directory, flags.unlink));
+    return Fail(kError,
+                std::format("{} has no link to {}. Nothing was changed", flags.directory, flags.unlink));
   if (!flags.split_from.empty()) {
     if (const std::string fault = ExplainOwnTlsOptions(own.state, {"ca_file", "crl_file"}); !fault.empty()) {
       return Fail(
@@ -66,12 +68,13 @@ int RunClusterUpdate(const SetupFlags& flags, const Arguments& arguments) {
   }
   clusters.Save();
   PrintLine("Wrote the members' files from " + own.FormatPath("shared.toml") + ". Install them:");
-  PrintInstallCommands(own);
+  std::vector<const OpenCluster*> changed = {&own};
   for (const OpenCluster& cluster : clusters.all()) {
-    if (&cluster != &own && cluster.has_changed)
-      PrintLine("The files in " + cluster.FormatPath("") +
-                " have changed too. Give them to its members and clients.");
+    if (&cluster != &own && cluster.has_changed) changed.push_back(&cluster);
   }
+  PrintInstallCommands(changed);
+  for (const OpenCluster* const cluster : changed | std::views::drop(1))
+    PrintLine("The clients in " + cluster->FormatPath("clients") + " need their new ca.pem.");
   return kOk;
 }
 
@@ -165,7 +168,7 @@ int RunClusterRevoke(const std::string& path, const Arguments& names) {
   clusters.Save();
   WarnOfRevocation(before, state);
   PrintLine("The revocation takes effect when every member has the new revocation lists:");
-  PrintInstallCommandsWithTargets(&clusters);
+  PrintInstallCommands(clusters.ListOwnAndTargets());
   for (const std::string& certificate : state.revoked) {
     const CertificateFacts facts = ReadCertificateFacts(certificate);
     if (!std::ranges::contains(names, facts.common_name)) continue;
