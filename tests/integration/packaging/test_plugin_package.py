@@ -93,8 +93,16 @@ def test_the_hash_covers_every_file_of_the_package(tmp_path: Path) -> None:
         code, text = verify()
         flip(file)
         assert code != 0 and str(file) in text, text
-    (root / "lib/libz.so.1").touch()
-    assert verify()[0] != 0
+    for added in (root / "lib/libz.so.1", root / "share/keyway/extra"):
+        added.touch()
+        assert verify()[0] != 0
+        added.unlink()
+    for moved in (root / "lib/libhelper.so.1", root / "lib"):
+        moved.symlink_to(moved.rename(tmp_path / "moved"))
+        assert str(moved) in verify()[1] and verify()[0] != 0
+        moved.unlink()
+        (tmp_path / "moved").rename(moved)
+    assert verify()[0] == 0
 
 
 @pytest.mark.parametrize("linker", ["bfd", "gold"])

@@ -19,6 +19,7 @@
 #include "keyway/spawn.hpp"
 #include "layout/programs.h"
 #include "output/output.h"
+#include "output/quoting.h"
 #include "plugin/packaging_script.h"
 #include "process/runtime.h"
 
@@ -36,15 +37,27 @@ int RunBuild(const std::string& file, const std::string& output, bool is_locked)
   return RunPackagingScript("dist build", words);
 }
 
+// A node loads libraries from beside the target of a link, and the lock does not cover that place.
+int CheckNothingWasAdded(const fs::path& root, const std::string& lock_text) {
+  for (const fs::directory_entry& entry : fs::recursive_directory_iterator(root)) {
+    const std::string name = entry.path().lexically_relative(root);
+    const bool is_listed = name == kDistLockPath || lock_text.contains("\npath = " + QuoteForToml(name) + "\n");
+    if (fs::is_directory(entry.symlink_status()) || (fs::is_regular_file(entry.symlink_status()) && is_listed)) continue;
+    return Fail(kError, std::format("{} {}. Unpack the package again into an empty directory", entry.path().string(),
+                                    is_listed ? "is not a regular file" : "is not part of the package"));
+  }
+  return kOk;
+}
+
 // The lock has the hash of every other file, so its own hash identifies them all.
-int CheckLockHash(const std::string& lock, const std::string& expected) {
+int CheckLockHash(const fs::path& root, const std::string& lock, const std::string& expected) {
   if (expected.size() != 64 || !std::ranges::all_of(expected, absl::ascii_isxdigit))
     return Fail(kBadArguments, "--sha256 needs the 64 hexadecimal digits that `plugin package` printed");
   std::string text;
   if (const std::string error = ReadFileOrPipe(lock, size_t{1} << 20, &text); !error.empty())
     return Fail(kError, std::format("{}: {}. Nothing was verified", lock, error));
   const std::string found = Sha256(text).Hex();
-  if (absl::EqualsIgnoreCase(found, expected)) return kOk;
+  if (absl::EqualsIgnoreCase(found, expected)) return CheckNothingWasAdded(root, text);
   return Fail(kError, std::format("{} has the sha256 {}, but {} was expected. These files come from another "
                                   "build: install the intended package, or correct the hash",
                                   lock, found, expected));
@@ -55,7 +68,7 @@ int RunVerify(const std::string& directory, const std::string& lock, const std::
   const fs::path root = fs::canonical(directory, error);
   if (error) return Fail(kError, directory + ": " + error.message());
   if (sha256 != kAnyLockHash) {
-    const int code = CheckLockHash(lock.empty() ? (root / kDistLockPath).string() : lock, sha256);
+    const int code = CheckLockHash(root, lock.empty() ? (root / kDistLockPath).string() : lock, sha256);
     if (code != kOk) return code;
   }
   Arguments words = {"keywayd", "--verify", root};
