@@ -97,7 +97,9 @@ class Operator:
     def prepare_target(self, source: str = "keyway-cluster") -> None:
         self.begin("Prepare the target")
         backups = str(self.folder / "target-backups")
-        self.follow("keywayctl cluster init", {"keyway-cluster": source, "/var/backups/keyway-target": backups})
+        self.follow(
+            "keywayctl cluster init", {"keyway-cluster": source, "/var/backups/keyway-target": backups}
+        )
         self.admin.loaded += self.admin.localize(self.page.take("TARGETS=")) + "\n"
         self.follow(EACH_HOST + "ssh")
         assert [host.server for host in self.hosts] == [None] * 3
@@ -120,7 +122,9 @@ class Operator:
 
     def finish(self) -> None:
         self.repeat("keywayctl snapshot verify target-backups")
-        purged = self.follow("keywayctl prefix purge", {"purge": "purge --yes", ":2379": f":{self.admin.client_port}"})
+        purged = self.follow(
+            "keywayctl prefix purge", {"purge": "purge --yes", ":2379": f":{self.admin.client_port}"}
+        )
         assert "The target has the copy" in purged and "All 3 members have applied" in purged
         self.page.check_all_were_taken()
 
@@ -260,7 +264,9 @@ def close_beside_lagging_member(operator: Operator, traffic: Traffic, lagging: H
     assert first.returncode == 1 and re.search(rf"{lagging.address} .* does not respond", first.stdout), first
     traffic.wait_for_more(traffic.maps)
     lagging.server.process.send_signal(signal.SIGCONT)
-    operator.outputs[f"keywayctl prefix close {PREFIX}"][-1] = "Result: unchanged"  # The rule is in force already.
+    operator.outputs[f"keywayctl prefix close {PREFIX}"][-1] = (
+        "Result: unchanged"  # The rule is in force already.
+    )
     operator.follow("keywayctl prefix close", {"close": "close --command-timeout=60s"})
 
 

@@ -132,7 +132,9 @@ def test_a_split_stays_reachable_and_closed_to_revoked_clients(admin):
     assert "target/members" in admin.check("keywayctl cluster revoke app")
     admin.check(f"{install}; {install_target}")
     target = next(node for node in admin.cluster if node.number == 2)
-    wait_until("the revocation", lambda: not connects("keyway-cluster/clients/app", 2) and "revoked" in target.log())
+    wait_until(
+        "the revocation", lambda: not connects("keyway-cluster/clients/app", 2) and "revoked" in target.log()
+    )
 
     for folder, laggard in (("keyway-cluster", "127.0.0.1"), ("target", "127.0.0.2")):
         for step in (1, 2, 3):

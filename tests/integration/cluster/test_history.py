@@ -29,7 +29,10 @@ def test_twins_differ_and_each_procedure_extends_the_record(
     shutil.rmtree(node.data_dir)
     node.start()
     first = read_history(node)
-    assert node.client.status().header.cluster_id == cluster_id and first[0]["history_id"] != twin[0]["history_id"]
+    assert (
+        node.client.status().header.cluster_id == cluster_id
+        and first[0]["history_id"] != twin[0]["history_id"]
+    )
 
     node.client.put(b"a", b"")
     node.stop()

@@ -449,7 +449,9 @@ def test_the_install_script_finishes_an_installation_and_never_loses_a_revocatio
     systemctl.write_text(working)
     assert "Started" in admin.check(INSTALL) and "Started" not in admin.check(INSTALL)
 
-    admin.check(f"cp keyway-cluster/members/10.0.0.1/install.sh old.sh; keywayctl cluster revoke app; {INSTALL}")
+    admin.check(
+        f"cp keyway-cluster/members/10.0.0.1/install.sh old.sh; keywayctl cluster revoke app; {INSTALL}"
+    )
     files = read_files(admin.host(1) / "etc")
     assert "could undo a revocation" in admin.run("ssh root@10.0.0.1 sh < old.sh").stdout
     assert read_files(admin.host(1) / "etc") == files

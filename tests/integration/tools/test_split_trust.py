@@ -17,7 +17,9 @@ SPLIT = "keywayctl cluster init 10.0.0.2 --dir target --split-from source"
 @pytest.fixture
 def admin(tmp_path):
     machine = AdminMachine(tmp_path)
-    machine.check("keywayctl cluster init 10.0.0.1 --dir source; keywayctl cluster add-client --dir source app")
+    machine.check(
+        "keywayctl cluster init 10.0.0.1 --dir source; keywayctl cluster add-client --dir source app"
+    )
     return machine
 
 
@@ -69,7 +71,9 @@ def test_trust_follows_a_chain_of_splits_in_one_direction(admin):
     for folder in ("source", "third"):
         for step in (1, 2, 3):
             admin.check(f"keywayctl cluster rotate-ca --dir {folder} --step {step} --yes")
-            assert all(accepts(admin, each, app) and verifies(admin, app, each) for each in ("target", "third"))
+            assert all(
+                accepts(admin, each, app) and verifies(admin, app, each) for each in ("target", "third")
+            )
     assert not accepts(admin, "source", "target/clients/root")
     assert not accepts(admin, "target", "third/clients/root")
     assert "split from it" in refuse(admin, "keywayctl cluster update --dir source --split-from third")
@@ -81,7 +85,9 @@ def test_trust_follows_a_chain_of_splits_in_one_direction(admin):
     assert "has no link" in refuse(admin, "keywayctl cluster update --dir source --unlink typo")
     unlink = "keywayctl cluster update --dir source --unlink target"
     assert "third/members" in admin.check(unlink) and admin.check(unlink).endswith("Result: unchanged\n")
-    assert not accepts(admin, "third", "source/clients/root") and accepts(admin, "third", "target/clients/root")
+    assert not accepts(admin, "third", "source/clients/root") and accepts(
+        admin, "third", "target/clients/root"
+    )
 
 
 def test_a_missing_directory_is_reported_until_it_is_linked_again(admin):
@@ -99,7 +105,9 @@ def test_a_missing_directory_is_reported_until_it_is_linked_again(admin):
     admin.check("keywayctl cluster update --dir moved --split-from source")
     admin.check("keywayctl cluster update --dir source --unlink target")
     assert "Warning" not in admin.check("keywayctl cluster revoke --dir source app")
-    assert not accepts(admin, "moved", "source/clients/app") and accepts(admin, "moved", "source/clients/root")
+    assert not accepts(admin, "moved", "source/clients/app") and accepts(
+        admin, "moved", "source/clients/root"
+    )
 
 
 def test_a_pem_file_stands_for_another_source(admin):
