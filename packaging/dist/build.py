@@ -49,6 +49,9 @@ def build(spec, output, is_locked):
     with tempfile.TemporaryDirectory(dir=output) as folder, tempfile.TemporaryDirectory(dir=parent) as builds:
         root = pathlib.Path(folder) / name
         root.mkdir()
+        if spec.reduced_config:
+            spec.dist.config = str(pathlib.Path(builds, "keyway.toml").absolute())
+            pathlib.Path(spec.dist.config).write_text(spec.reduced_config, encoding="utf-8")
         kept = spec.file.parent / "dist.lock"
         sources.build_all(spec, pathlib.Path(builds), lock.read(kept) if is_locked else None)
         plugins, libraries = tree.compose(spec, root)
@@ -83,7 +86,8 @@ def build(spec, output, is_locked):
 def verify(spec, root, about, plugins):
     """Validates the configuration, runs the smoke test, and reports what they have and have not covered."""
     file = spec.path(spec.dist.config)
-    passed = [f"{file} has valid sections and options, and its plugins load"]
+    shown = "the stock configuration without the removed plugins" if spec.reduced_config else file
+    passed = [f"{shown} has valid sections and options, and its plugins load"]
     skipped = configuration.check(spec, root, file)
     if isinstance(spec.checks.smoke, str) and spec.checks.smoke:
         file = spec.path(spec.checks.smoke)

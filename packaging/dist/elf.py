@@ -16,6 +16,8 @@ RUN_PATHS = (15, 29)  # DT_RPATH, DT_RUNPATH
 # They belong to the dynamic linker of the system, and work with no other one.
 GLIBC = re.compile(r"(ld-linux.*|lib(c|m|dl|rt|pthread|resolv|util|anl|mvec|nss_\w+))\.so[.\d]*")
 COMPILER_RUNTIME = ("libstdc++.", "libgcc.", "libgcc_s.")
+# A line of ldd is "NAME => PATH (ADDRESS)" or "PATH (ADDRESS)". The path may be relative, or contain spaces.
+LISTED_LIBRARY = re.compile(r"(?m)^\t(?!linux-(?:vdso|gate))(?:.*? => )?(.+) \(0x[0-9a-f]+\)$")
 # The Debian package of keywayctl has the compiler's runtime libraries here, because the system's are too old.
 PACKAGED_RUNTIME = pathlib.Path(sys.argv[0]).absolute().parent / "../../../runtime/keywayctl"
 
@@ -31,6 +33,22 @@ def isolate_environment(home, *kept):
     """Returns the environment of a program under test. Any other variable could name a real cluster, bucket or socket."""
     inherited = {name: os.environ[name] for name in ("PATH", "TMPDIR", *kept) if name in os.environ}
     return inherited | {"HOME": str(home)}
+
+
+def list_search_path() -> list[str]:
+    """Returns the directories of LD_LIBRARY_PATH in a form that is valid in any working directory."""
+    text = os.environ.get("LD_LIBRARY_PATH")
+    entries = re.split("[:;]", text) if text else []
+    return [entry if entry.startswith("$") else str(pathlib.Path(entry).absolute()) for entry in entries]
+
+
+def link_compiler_runtime(folder: pathlib.Path) -> None:
+    """Fills `folder` with links to the compiler's runtime libraries of a node, or else to those in LD_LIBRARY_PATH."""
+    for directory in map(pathlib.Path, filter(os.path.isdir, [PACKAGED_RUNTIME, *list_search_path()])):
+        for prefix in COMPILER_RUNTIME:
+            for file in directory.glob(f"{prefix}so*"):
+                if not (folder / file.name).is_symlink():
+                    (folder / file.name).symlink_to(file)
 
 
 def find_runtime_variables() -> dict[str, str]:
@@ -52,7 +70,7 @@ def needed_libraries(programs, **environment):
                 f"{program} needs {', '.join(missing)}, which is not installed: install the library, or "
                 "link it statically"
             )
-        for path in map(pathlib.Path, re.findall(r"(/\S+) \(0x", listing)):
+        for path in (pathlib.Path(text).absolute() for text in LISTED_LIBRARY.findall(listing)):
             other = found.setdefault(path.name, path)
             if other != path and other.resolve() != path.resolve() and lock.digest(other) != lock.digest(path):
                 raise Refused(

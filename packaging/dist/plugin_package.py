@@ -14,6 +14,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,7 @@ import elf
 import formats
 import image
 import lock
+import projects
 import run_path
 import sbom
 import sources
@@ -88,13 +90,18 @@ def read_manifest(library: Path) -> Manifest:
 
 def check_loading(file: Path, options: list[str]) -> None:
     """Loads the packaged plugin. ldd finds the symbols that only the libraries of keywayctl itself would supply."""
-    environment = {**os.environ, "LD_PRELOAD": "", "LC_ALL": "C"}
-    done = tree.keywayctl("plugin", "check", file.absolute(), *(f"--option={one}" for one in options))
-    if done.returncode != 0:
-        wrong = re.findall(r"^wrong *(.*)", done.stdout, re.MULTILINE)
-        raise Refused("\n".join(["a node could not load the plugin:", *wrong, done.stderr]).rstrip())
-    environment |= elf.find_runtime_variables()
-    listed = subprocess.run(["ldd", "-r", file], capture_output=True, text=True, env=environment, check=False)
+    with tempfile.TemporaryDirectory() as runtime:
+        # A node lacks the author's LD_LIBRARY_PATH, which would hide a library that is missing from the package.
+        elf.link_compiler_runtime(Path(runtime))
+        flags = [f"--option={one}" for one in options]
+        done = tree.keywayctl("plugin", "check", file.absolute(), *flags, search_path=[runtime])
+        if done.returncode != 0:
+            wrong = re.findall(r"^wrong *(.*)", done.stdout, re.MULTILINE)
+            raise Refused("\n".join(["a node could not load the plugin:", *wrong, done.stderr]).rstrip())
+        environment = {**os.environ, "LD_PRELOAD": "", "LC_ALL": "C", "LD_LIBRARY_PATH": runtime}
+        listed = subprocess.run(
+            ["ldd", "-r", file], capture_output=True, text=True, env=environment, check=False
+        )
     if undefined := re.findall(r"undefined symbol: ([^\s,]+)", listed.stdout + listed.stderr):
         raise Refused(f"the plugin uses {undefined[0]} without linking its library: link with -Wl,-z,defs")
 
@@ -113,6 +120,29 @@ def lay_out(library: Path, manifest: Manifest, libraries: dict[str, Path], root:
         tree.copy(path, root / "lib" / name)
         elf.drop_run_path(root / "lib" / name)
     return packaged
+
+
+def add_licenses(given: Path, root: Path, plugin: str, libraries: list[dict[str, str]]) -> list[str]:
+    """Copies the project's licenses beside those of sbom.write(). Returns a warning for each missing license."""
+    folder = root / "share/keyway/licenses"
+    files = projects.list_licenses(given) if given.is_dir() else []
+    for file in files:
+        tree.copy(file, folder / "plugins" / plugin / file.relative_to(given))
+    warnings = []
+    if not files:
+        action = (
+            "add a LICENSE file to its project"
+            if given.is_dir()
+            else "package its project's directory, with a LICENSE file"
+        )
+        warnings.append(f"the package has no license text for {plugin}: {action}")
+    for library in libraries:
+        if not library["package"] or not (folder / library["package"]).stat().st_size:
+            warnings.append(
+                f"the license of the bundled {library['name']} is unknown: check that you may distribute it, "
+                "and put its license into the project's directory LICENSES"
+            )
+    return warnings
 
 
 def compile_installer(root: Path, target: Path) -> None:
@@ -177,6 +207,7 @@ def package(given: Path, output: Path, options: list[str]) -> Outputs:
             plugins = [{key: manifest[key] for key in tree.MANIFEST_KEYS}]
             found = {manifest["id"]: crates.list_crates(library, given.resolve() if given.is_dir() else None)}
             listed = sbom.write(root, about, plugins, libraries.bundled, found, time, has_programs=False)
+            warnings = add_licenses(given, root, manifest["id"], listed)
             lock.write(root, about, plugins, listed)
             fields = {"id": manifest["id"]} | {key: about[key] for key in ("version", "abi", "architecture")}
             outputs = Outputs(fields=fields | {"sha256": lock.digest(root / lock.PLACE)})
@@ -184,4 +215,6 @@ def package(given: Path, output: Path, options: list[str]) -> Outputs:
                 outputs.publish(file, output)
             symbols.publish(root, output, outputs)
     report(about, libraries)
+    for warning in warnings:
+        print(f"Warning: {warning}", file=sys.stderr)
     return outputs

@@ -43,6 +43,7 @@ def build_all(spec: Spec, folder: pathlib.Path, locked: dict[str, Any] | None) -
     for plugin, source, results, origin in fetched:
         print(f"Building the plugin {plugin.id} from {origin['source']}", file=sys.stderr)
         plugin.file, plugin.sha256 = str(build(plugin, source, results)), ""
+        spec.projects[plugin.id] = source / plugin.subdirectory
         spec.origins[plugin.id] = origin | {"compiler": read_compilers(plugin.file)}
         spec.crates[plugin.id] = crates.list_crates(pathlib.Path(plugin.file), source / plugin.subdirectory)
 

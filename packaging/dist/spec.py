@@ -141,7 +141,9 @@ class Spec:
         if not isinstance(tables.get("plugin", []), list):
             raise Refused("plugin has the wrong form: write a [[plugin]] section, with double brackets")
         self.plugins = [fill(Plugin, "[[plugin]]", table) for table in tables.get("plugin", [])]
+        self.reduced_config = ""  # The stock configuration without the removed plugins, if it is shipped and differs.
         self.apply_base(tables["dist"])
+        self.projects = {}  # The directory of each plugin that sources.build_all() has built.
         self.schemas = {}  # The options of each plugin, as `plugin inspect --load` lists them. tree.compose() fills it.
         self.origins = {}  # What the lock records of each plugin that sources.build_all() has built.
         self.crates = {}  # The crates in each third-party plugin. sources.build_all() and tree.compose() fill it.
@@ -197,6 +199,15 @@ class Spec:
         dist.libraries = list(dict.fromkeys(base.libraries + dist.libraries))
         if "config" not in written and not os.path.lexists(self.file.parent / dist.config):
             dist.config = str(bases.STOCK_CONFIG)
+            for name, section in bases.REQUIRED_BY_STOCK_CONFIG.items():
+                if name in dist.remove:
+                    raise Refused(
+                        f"[dist] remove has {name}, but the stock configuration cannot run without it: keep "
+                        f"it, or write a keyway.toml beside {self.file.name} that names another plugin in [{section}]"
+                    )
+            stock = read_text(bases.STOCK_CONFIG)
+            if (reduced := bases.remove_plugins(stock, dist.remove)) != stock:
+                self.reduced_config = reduced
 
     def check_portable(self):
         is_small = bool(self.dist.formats) and set(self.dist.formats) <= set(SMALL_ARCHIVE_FORMATS)

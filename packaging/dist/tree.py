@@ -22,9 +22,19 @@ import complete
 import crates
 import lock
 import portable
+import projects
 import static
 import symbols
-from elf import COMPILER_RUNTIME, drop_run_path, find_loaded, glibc_of, isolate_environment, needed_libraries, run
+from elf import (
+    COMPILER_RUNTIME,
+    drop_run_path,
+    find_loaded,
+    glibc_of,
+    isolate_environment,
+    list_search_path,
+    needed_libraries,
+    run,
+)
 from spec import Refused
 
 # Where keywayctl is, which runs PREFIX/share/keyway/dist/cli.py; in a build that is a link to the sources.
@@ -50,12 +60,17 @@ def is_complete_archive(home):
     return file.exists() and tomllib.loads(file.read_text())["dist"].get("link") == "portable"
 
 
-def keywayctl(*words):
-    """Runs a command that may load a plugin, away from the builder's variables and working directory."""
+def keywayctl(*words, cwd=None, search_path=None):
+    """Runs a command that may load a plugin, away from the builder's variables and working directory.
+
+    `search_path` lists the directories that replace those of the builder's LD_LIBRARY_PATH.
+    """
     with tempfile.TemporaryDirectory() as folder:
         command = [str(word) for word in (PREFIX / "bin/keywayctl", *words)]
-        environment = isolate_environment(folder, "LD_LIBRARY_PATH")
-        return subprocess.run(command, capture_output=True, text=True, cwd=folder, env=environment)
+        environment = isolate_environment(folder)
+        if directories := list_search_path() if search_path is None else search_path:
+            environment["LD_LIBRARY_PATH"] = ":".join(directories)
+        return subprocess.run(command, capture_output=True, text=True, cwd=cwd or folder, env=environment)
 
 
 def inspect_plugin(file, *flags):
@@ -95,8 +110,11 @@ def find_plugin(spec, plugin, home):
     return file, manifest
 
 
-def check_plugin(plugin, file, manifest, checks, engines=()):
-    """Returns the verdict for the lock, and a reason for each part of the plugin that was not checked."""
+def check_plugin(plugin, file, manifest, checks, engines=(), project=None):
+    """Returns the verdict for the lock, and a reason for each part of the plugin that was not checked.
+
+    `project` is the directory from which the plugin was built, if it was given as sources.
+    """
     if plugin.is_of_base:
         return "part of the base", {"the base's plugins": "they were tested with the release"}
     conformance = plugin.choose_conformance(checks)
@@ -105,8 +123,10 @@ def check_plugin(plugin, file, manifest, checks, engines=()):
     if not plugin.file and (default := TEST_OPTIONS.get(plugin.id)):
         if not any(option.partition("=")[0] == default.partition("=")[0] for option in given):
             given.append(default)
-    options = [word for option in given for word in ("--option", option)]
-    done = keywayctl("plugin", "check", file.absolute(), *options)
+    defaults = projects.read_options(project, given) if project and conformance != "off" else []
+    cwd = project if defaults else None  # The paths in options.toml are relative to the project.
+    options = [word for option in [*given, *defaults] for word in ("--option", option)]
+    done = keywayctl("plugin", "check", file.absolute(), *options, cwd=cwd)
     if done.returncode != 0:
         wrong = re.findall("^wrong *(.*)", done.stdout, re.MULTILINE)
         lines = [f"plugin {plugin.id}: {file}", *wrong, done.stderr.strip()]
@@ -128,7 +148,7 @@ def check_plugin(plugin, file, manifest, checks, engines=()):
                 break
     if conformance == "quick":
         command += [f"--only={pattern}" for pattern in QUICK]
-    done = keywayctl(*command)
+    done = keywayctl(*command, cwd=cwd)
     try:
         tests = json.loads(done.stdout)["tests"]
     except ValueError:
@@ -144,7 +164,9 @@ def check_plugin(plugin, file, manifest, checks, engines=()):
     unchecked = {f"{plugin.id} in {test['name']}": test["reason"] for test in tests
                  if test["verdict"] == "not checked"}  # fmt: skip
     if plugin.file and "keyway.authenticator/1" in manifest["provides"]:
-        unchecked[plugin.id] = "its credentials: run `keywayctl plugin test` with --token or --login"
+        unchecked[f"{plugin.id} with valid credentials"] = (
+            "the build has none. Run `keywayctl plugin test` with --token or --login"
+        )
     if plugin.file and conformance == "quick" and {"keyway.kv-store/1", "keyway.log-store/1"} & set(manifest["provides"]):
         unchecked[plugin.id] = 'crashes, power cuts and damage need conformance = "full"'
     return f"{conformance}: {sum(test['verdict'] == 'passed' for test in tests)} tests passed", unchecked
@@ -223,7 +245,7 @@ def compose(spec, root):
     found = [(plugin, *find_plugin(spec, plugin, home)) for plugin in spec.plugins]
     engines = [one for one in found if "keyway.inner/1" not in one[2]["needs"]]
     for plugin, file, manifest in found:
-        verdict, unchecked = check_plugin(plugin, file, manifest, spec.checks, engines)
+        verdict, unchecked = check_plugin(plugin, file, manifest, spec.checks, engines, spec.projects.get(plugin.id))
         for name, reason in unchecked.items():
             if name not in spec.unchecked.setdefault(reason, []):
                 spec.unchecked[reason].append(name)

@@ -6,6 +6,7 @@ import json
 import platform
 import re
 import subprocess
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -56,6 +57,39 @@ def test_the_base_supplies_only_what_the_user_does_not(tmp_path: Path) -> None:
     assert spec.dist.libraries == ["libcurl.so.4", "libz.so.1"]
 
 
+def test_the_stock_configuration_loses_only_the_removed_plugins(tmp_path: Path) -> None:
+    expected = tomllib.loads((paths.ROOT / "packaging/keyway.toml").read_text()) | {"check": {"level": "off"}}
+    del expected["metrics"]
+    text = 'base = "standard"\nremove = ["metrics-prometheus", "check-host"]'
+
+    assert tomllib.loads(read_spec(tmp_path, text).reduced_config) == expected
+    (tmp_path / "keyway.toml").touch()
+    assert not read_spec(tmp_path, text).reduced_config
+
+
+def test_the_options_of_a_project_are_defaults(tmp_path: Path) -> None:
+    (tmp_path / "options.toml").write_text('a = "7@MEMBER@"\nb = ["x", "y"]\nc = true\nd = 1e3\ne = 1')
+
+    options = importlib.import_module("projects").read_options(tmp_path, ["e=2"])
+
+    assert options == ["a=70", "b=x", "b=y", "c=true", "d=1000"]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(bool(paths.SANITIZED), reason="distributions are made of release builds")
+def test_a_new_authenticator_is_added_and_the_console_is_removed(tmp_path: Path) -> None:
+    assert run(tmp_path, "keywayctl", "plugin", "new", "auth", "my-auth", "--lang=c")[0] == 0
+    read_spec(
+        tmp_path, 'base = "standard"\nremove = ["console"]\n[[plugin]]\nid = "my-auth"\npath = "my-auth"'
+    )
+
+    code, text = run(tmp_path, "keywayctl", "dist", "build", "dist.toml")
+
+    assert code == 0, text
+    assert "the conformance of my-auth with valid credentials, because the build has none. Run " in text
+    assert "console" not in (tmp_path / "dist/mine-1/etc/keyway/keyway.toml").read_text()
+
+
 def test_the_packages_have_every_plugin() -> None:
     spec = importlib.import_module("spec").Spec(paths.ROOT / "packaging/standard/packages.toml")
 
@@ -68,6 +102,7 @@ def test_the_packages_have_every_plugin() -> None:
         ('base = "stock"', "expected one of standard, image"),
         ('base = ""', "expected one of"),
         ('remove = ["console"]', "remove needs a base"),
+        ('base = "image"\nremove = ["storage-lmdb"]', r"names another plugin in \[storage\]"),
         ('base = "standard"\nremove = ["consol"]', "the base has no plugin 'consol'"),
         ('base = "standard"\nremove = ["console"]\n[[plugin]]\nid = "console"', "keep one"),
         ('base = "standard"\n[[plugin]]\nid = "mine"\nis_of_base = true', "unknown key is_of_base"),

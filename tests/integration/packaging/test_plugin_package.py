@@ -97,6 +97,62 @@ def test_the_hash_covers_every_file_of_the_package(tmp_path: Path) -> None:
     assert verify()[0] != 0
 
 
+@pytest.mark.parametrize("directory", ["{}/my proj", "./my proj", ""])
+def test_a_library_is_found_in_any_directory_of_the_search_path(tmp_path: Path, directory: str) -> None:
+    def pack(name: str) -> tuple[int, str]:
+        library = compile_library(tmp_path / ("my proj" if directory else ""), name)
+        plugin = compile_template(tmp_path, "metrics", "mine", library, **CALLS_HELPER)
+        search_path = f"/nonexistent:{directory.format(tmp_path)}"
+        return run(tmp_path, "keywayctl", "plugin", "package", plugin, LD_LIBRARY_PATH=search_path)
+
+    code, text = pack("libhelper.so.1")
+    assert code == 0 and "Contains:\n  libhelper.so.1" in text, text
+    assert "Warning: the package has no license text for mine" in text
+    # keywayctl itself does not load this library of the stock image.
+    code, text = pack("libsnappy.so.1")
+    assert code != 0 and "conflicts with the stock image's own libsnappy.so.1" in text, text
+
+
+def test_the_search_path_does_not_hide_a_library_that_the_package_lacks(tmp_path: Path) -> None:
+    compile_library(tmp_path / "vendor", "libfoo.so.1")
+    plugin = compile_template(tmp_path, "metrics", "mine", "-Wl,-F,libfoo.so.1")
+
+    code, text = run(tmp_path, "keywayctl", "plugin", "package", plugin, LD_LIBRARY_PATH=f"{tmp_path}/vendor")
+
+    assert code != 0 and "a node could not load the plugin" in text and "libfoo.so.1" in text, text
+
+
+def test_a_package_has_the_licenses_of_its_project_and_only_plain_locked_files(tmp_path: Path) -> None:
+    assert run(tmp_path, "keywayctl", "plugin", "new", "metrics", "mine", "--lang=c")[0] == 0
+    project = tmp_path / "mine"
+    (project / "LICENSES").mkdir()
+    for name in ("../terms", "COPYING.LESSER", "LICENSES/helper.txt", "license.key", "helper.c"):
+        (project / name).write_text(f"// {name}")
+    (project / "LICENSE").symlink_to("../terms")
+    with open(project / "CMakeLists.txt", "a") as file:
+        # The name that the plugin needs, libhelper.so.1, is a symbolic link.
+        file.write("add_library(helper SHARED helper.c)\n")
+        file.write("set_target_properties(helper PROPERTIES VERSION 1.2 SOVERSION 1)\n")
+        file.write("target_link_libraries(mine PRIVATE -Wl,--no-as-needed helper)\n")
+
+    code, text = run(tmp_path, "keywayctl", "plugin", "package", "mine")
+
+    assert code == 0, text
+    assert re.findall("Warning: (.*?):", text) == ["the license of the bundled libhelper.so.1 is unknown"]
+    (archive,) = tmp_path.glob("dist/*.tar.gz")
+    root = unpack_archive({"files": [archive], "id": "mine", "version": "0.1.0"}, tmp_path)
+    unpack_image(tmp_path / "dist/mine-0.1.0-image.tar", tmp_path / "image")
+    locked = {file["path"] for file in tomllib.loads((root / "share/keyway/dist.lock").read_text())["file"]}
+    for top in (root, tmp_path / "image/plugin"):
+        assert not any(path.is_symlink() for path in top.rglob("*"))
+        files = {str(path.relative_to(top)) for path in top.rglob("*") if not path.is_dir()}
+        assert files == locked | {"share/keyway/dist.lock"}
+    own = "share/keyway/licenses/plugins/mine/"
+    names = {path.removeprefix(own) for path in locked if path.startswith(own)}
+    assert names == {"LICENSE", "COPYING.LESSER", "LICENSES/helper.txt"}
+    assert (root / own / "LICENSE").read_text() == "// ../terms"
+
+
 @pytest.mark.parametrize("linker", ["bfd", "gold"])
 def test_a_plugin_brings_its_libraries_but_not_those_of_the_stock_image(tmp_path: Path, linker: str) -> None:
     vendor = tmp_path / "vendor"
