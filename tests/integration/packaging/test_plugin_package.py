@@ -242,7 +242,7 @@ REFUSALS: dict[str, Callable[[Path], Path]] = {
     "ABI 1.99": lambda at: compile_template(at, "metrics", "mine", "-DKW_PLUGIN_ABI_MINOR=99"),
     "ABI 2.0": lambda at: compile_and_patch(at, rb"abi=1\.0;", b"abi=2.0;"),
     "version '../1' cannot name": lambda at: compile_template(at, "metrics", "mine", **{'"0.1.0"': '"../1"'}),
-    "not a shared library": lambda _: Path(__file__),
+    "not a shared library": lambda _: paths.ROOT / "README.md",
     "neither a CMakeLists.txt nor a Cargo.toml": lambda at: at,
     "no such library or directory": lambda at: at / "absent",
 }

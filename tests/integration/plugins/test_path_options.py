@@ -16,7 +16,7 @@ RELATIVE_PATHS = 'groups = "groups"\nusers_file = "users"\nextras = ["more.txt",
 
 @pytest.fixture
 def folder(tmp_path: pathlib.Path) -> pathlib.Path:
-    compile_library(pathlib.Path(__file__).with_name("path_options.c"), tmp_path / "paths.so")
+    compile_library(paths.ROOT / "tests/integration/plugins/path_options.c", tmp_path / "paths.so")
     for name in ("groups", "users", "more.txt"):
         (tmp_path / name).touch()
     return tmp_path

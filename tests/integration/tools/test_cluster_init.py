@@ -434,7 +434,7 @@ def test_the_install_script_notices_values_that_change_places(admin):
     section = """[[auth]]\nplugin = "auth-oidc"\nissuer = "https://{}.invalid"\naudiences = ["a"]\ngroup_roles = [\n"{}",\n]\n"""
 
     for roles in (("ops=root", "ops=readers"), ("ops=readers", "ops=root")):
-        shared.write_text(text + "".join(map(section.format, ("one", "two"), roles)))
+        shared.write_text(text + "".join(map(section.format, ("one", "two"), roles, strict=True)))
         assert admin.check(f"keywayctl cluster update; {INSTALL}").endswith("Result: changed\n")
         assert [each["group_roles"][0] for each in read_installed(admin)["auth"][2:]] == list(roles)
 

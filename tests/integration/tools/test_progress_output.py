@@ -38,7 +38,7 @@ def test_no_progress_appears_under_etcds_names_or_beside_json(
 
         silent = [
             start_blocked_save(str(tmp_path / "etcdctl")),
-            start_blocked_save(str(paths.KEYWAYCTL), "-w=json"),
+            start_blocked_save("env", "KEYWAYCTL_WRITE_OUT=json", str(paths.KEYWAYCTL)),
         ]
         master, shown = start_blocked_save(str(paths.KEYWAYCTL)), b""
         while shown.count(b"saving") < 3:

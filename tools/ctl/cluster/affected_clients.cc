@@ -12,7 +12,6 @@
 #include "cluster/rate_limits.h"
 #include "limits/rule.h"
 #include "output/output.h"
-#include "output/output.h"
 #include "output/quoting.h"
 
 namespace keyway::ctl {

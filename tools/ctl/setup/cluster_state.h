@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The settings, CAs and certificates of a cluster that `keywayctl cluster init` has set up. They are stored as JSON in
-// one file, with the field names below, except for the shared settings, which the operator edits in a file of their own.
+// one file, with a format number and the field names below, except for the shared settings, which the operator edits in a file of their own.
 // Every function throws std::runtime_error on failure.
 #pragma once
 
@@ -55,7 +55,6 @@ struct ClusterState {
   // A file of a split has format 3, because an earlier keywayctl would drop the other side's CAs.
   static constexpr int64_t kFormat = 1, kFormatWithSites = 2, kFormatWithSplit = 3;
 
-  int64_t format = kFormat;
   std::string token;
   std::string config_dir = "/etc/keyway", data_dir = "/var/lib/keyway";
   int64_t client_port = 2379, peer_port = 2380, days = 365;

@@ -188,6 +188,14 @@ const renderMatch = (entry, marked) => [
 ];
 
 /**
+ * Returns the pattern that finds the literal text in a result.
+ * @param {Uint8Array} text
+ */
+function createMatcher(text) {
+  return new RegExp(`(${decodeText(text.subarray(0, 1024)).replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`, "i");
+}
+
+/**
  * @param {HTMLElement} container
  * @param {Uint8Array} text
  * @param {Route} route
@@ -196,10 +204,7 @@ const renderMatch = (entry, marked) => [
 export function showSearch(container, text, route, signal) {
   const prefix = route.getBytes("prefix") ?? EMPTY;
   const request = createRequest(text, prefix, route);
-  const marked = new RegExp(
-    `(${decodeText(text.subarray(0, 1024)).replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`,
-    "i",
-  );
+  const marked = createMatcher(text);
   const results = h("div", { class: "card" });
   /** @type {Entry[]} */
   const entries = [];

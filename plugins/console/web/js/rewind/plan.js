@@ -171,7 +171,7 @@ async function writeSteps(steps, deletions) {
     const response = /** @type {TxnResponse} */ (await write("kv/txn", { compare, success }));
     return response.succeeded ? BigInt(response.header?.revision ?? 0) : "changed";
   } catch (error) {
-    if (!(error instanceof ApiError) || isTransient(error) || error.code === Code.UNAUTHENTICATED)
+    if (!(error instanceof ApiError) || error.code === Code.UNAUTHENTICATED || isTransient(error))
       throw error;
     return error;
   }
