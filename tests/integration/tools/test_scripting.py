@@ -215,7 +215,7 @@ prefix list
 prefix checksum /a/
 cluster certificates
 plugin list
-plugin inspect storage-lmdb
+plugin inspect {plugin}
 plugin check {plugin}
 plugin test {plugin}
 plugin bench {plugin}
@@ -343,7 +343,8 @@ def list_fields(value: Any) -> Iterator[tuple[str, Any]]:
 
 def parse_output(line: str, output: str) -> list[Any]:
     """Returns the documents of a command's standard output, which must have nothing else."""
-    documents = [json.loads(text) for text in output.splitlines()]
+    texts = [output] if line.startswith(("plugin test", "plugin bench")) else output.splitlines()
+    documents = [json.loads(text) for text in texts]
     assert documents, line
     for name, value in [] if ETCD_COMMAND.match(line) else list_fields(documents):
         assert re.fullmatch("[a-z][a-z0-9_]*", name) or name in KEPT_NAMES, (line, name)
