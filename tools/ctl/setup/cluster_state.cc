@@ -20,11 +20,11 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CertificateHolder, hosts, client_port, peer_p
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CaPair, client, peer, client_crl, peer_crl)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(TrustBundle, cas, crls)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterLink, path, is_file, trust)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterState, token, config_dir, data_dir, client_port, peer_port,
-                                   days, cas, signing_ca, crl_number, holders, revoked, probe_port,
-                                   read_replicas, has_shared_file, primary_site, sites, leader_priorities,
-                                   storage_engine, has_finished_rotation, source, targets, restored_members,
-                                   ended_links, trust_version)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterState, token, config_dir, data_dir, client_port, peer_port, days,
+                                   cas, signing_ca, crl_number, holders, revoked, probe_port, read_replicas,
+                                   has_shared_file, primary_site, sites, leader_priorities, storage_engine,
+                                   has_finished_rotation, source, targets, restored_members, ended_links,
+                                   trust_version)
 
 namespace {
 
