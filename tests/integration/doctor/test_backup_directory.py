@@ -13,7 +13,7 @@ from harness.continuous_backup import make_section
 from harness.ctl import run_ctl
 from harness.doctor import wait_for_doctor
 
-NOBODY = 65534
+OTHER_UID = 65534
 
 pytestmark = [
     pytest.mark.slow,
@@ -32,8 +32,14 @@ def test_an_unwritable_directory_is_named(make_cluster: Any, is_continuous: bool
     folder.mkdir(parents=True)
     folder.chmod(0o755)
     node.data_dir.mkdir(parents=True)
-    os.chown(node.data_dir, NOBODY, NOBODY)
-    node.wrapper = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--pdeathsig=keep"]
+    os.chown(node.data_dir, OTHER_UID, OTHER_UID)
+    node.wrapper = [
+        "setpriv",
+        f"--reuid={OTHER_UID}",
+        f"--regid={OTHER_UID}",
+        "--clear-groups",
+        "--pdeathsig=keep",
+    ]
     node.start()
 
     def check_config() -> str:
@@ -41,11 +47,13 @@ def test_an_unwritable_directory_is_named(make_cluster: Any, is_continuous: bool
         command = [paths.KEYWAYD, "--config", node.config_path, "--check-config"]
         return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stderr
 
-    assert f"warning: backup.to: user {NOBODY} cannot create files in {folder}: Permission" in check_config()
+    assert (
+        f"warning: backup.to: user {OTHER_UID} cannot create files in {folder}: Permission" in check_config()
+    )
     report = wait_for_doctor(node, f"It cannot write to {folder}: Permission denied")
     assert "make the service's user its owner" in report and "cannot_restart" not in report
 
-    os.chown(folder, NOBODY, NOBODY)
+    os.chown(folder, OTHER_UID, OTHER_UID)
     assert "backup.to" not in check_config()
     wait_until("a backup", lambda: list(folder.glob("*.db")))
     wait_until("the finding ends", lambda: "backup_failing" not in run_ctl(node, "doctor", code=None).stdout)

@@ -575,6 +575,10 @@ def test_a_directory_and_a_member_of_release_0_3_0_keep_working(admin):
     state = json.loads((folder / "cluster.json").read_text())
     for field in ("probe_port", "read_replicas", "has_shared_file", "storage_engine"):
         del state[field]
+    for field in ("has_finished_rotation", "source", "targets", "ended_links", "restored_members"):
+        del state[field]
+    del state["trust_version"]
+    (admin.host(1) / "etc/tls/version").unlink()
     (folder / "cluster.json").write_text(json.dumps(state))
     (folder / "shared.toml").unlink()
     (admin.host(1) / "etc/keyway.toml.shared").unlink()
